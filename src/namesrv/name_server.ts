@@ -55,7 +55,7 @@ export function nameServerDispatch(
 ): Dispatch {
   const changes = new ChangeQueue();
   return new Dispatch(
-    routeHandlers({ routes, kv, clock, settings }),
+    routeHandlers({ routes, roster, kv, clock, settings }),
     brokerHandlers(routes, changes, kv, settings),
     topicHandlers(routes, changes, settings),
     clusterHandlers(routes, roster),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The brokers that should be there: each one that has registered, until another takes its place, an operator
- * forgets it or it has been away for a week. Only tools read this; routes never depend on it.
+ * forgets it or it has been away for a week. Tools read this. The content of a route never depends on it.
  */
 import { getLogger } from "@logtape/logtape";
 import { existsSync, readFileSync } from "node:fs";
@@ -13,6 +13,7 @@ import {
   decodeKnownBrokers,
   type KnownBroker,
 } from "../protocol/bodies/absent_brokers.ts";
+import { MASTER_ID } from "../protocol/bodies/topic_route.ts";
 
 const logger = getLogger(["rmq", "namesrv"]);
 
@@ -61,6 +62,11 @@ export class Roster {
     if (known?.name !== name || known.leftMs !== undefined) return;
     this.#entries.set(address, { ...known, leftMs: this.#clock.nowMs() });
     this.#saveSoon();
+  }
+
+  /** Whether a master that was registered when the name server last ran has yet to return. */
+  get awaitsMaster(): boolean {
+    return [...this.#entries.values()].some(({ id, isAwaited }) => isAwaited && id === MASTER_ID);
   }
 
   absent(): AbsentBroker[] {

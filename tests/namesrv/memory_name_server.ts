@@ -103,20 +103,23 @@ export class MemoryNameServer {
   readonly directory = mkdtempSync(join(tmpdir(), "rmq-namesrv-"));
   readonly kv = new KvTable(join(this.directory, "kvConfig.json"));
   readonly minIdChanges: MinBrokerIdChange[] = [];
-  readonly routes = new RouteTable({
-    clock: this.clock,
-    deleteTopicsByRegistration: () => this.settings.deleteTopicsByRegistration,
-    onMinBrokerIdChange: (change) => this.minIdChanges.push(change),
-  });
+  readonly routes: RouteTable;
   readonly dispatch: Dispatch;
   settings: NameServerSettings;
 
-  constructor(settings: Partial<NameServerSettings> = {}, config?: LiveConfig) {
+  constructor(settings: Partial<NameServerSettings> = {}, config?: LiveConfig, rosterFile?: string) {
     this.settings = { ...DEFAULT_SETTINGS, ...settings };
+    const roster = new Roster(this.clock, rosterFile);
+    this.routes = new RouteTable({
+      clock: this.clock,
+      roster,
+      deleteTopicsByRegistration: () => this.settings.deleteTopicsByRegistration,
+      onMinBrokerIdChange: (change) => this.minIdChanges.push(change),
+    });
     const { routes, kv, clock } = this;
     this.dispatch = nameServerDispatch({
       routes,
-      roster: new Roster(clock),
+      roster,
       kv,
       clock,
       settings: () => this.settings,

@@ -5,7 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Roster } from "../../src/namesrv/roster.ts";
+import { withDirectory } from "../config/temp_directory.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
+import { turns } from "../harness/until.ts";
+import { broker as introduction, MemoryNameServer, topics } from "./memory_name_server.ts";
 
 const broker = (name: string, id: number, address: string) => ({ cluster: "C", name, id, address });
 const absent = (roster: Roster) => roster.absent().map(({ name, id }) => `${name}/${id}`);
@@ -72,3 +75,30 @@ test("a file that can't be read or written stops nothing", () =>
       assert.deepEqual(absent(roster), ["a/0"]);
     }
   }));
+
+for (const returns of [true, false]) {
+  test(`a restarted name server holds routes until its masters ${returns ? "are back" : "are overdue"}`, () =>
+    withDirectory(async (directory) => {
+      const path = join(directory, "brokers.json");
+      const former = new Roster(new ManualClock(), path);
+      for (const name of ["a", "b"]) former.join(broker(name, 0, `${name}0:1`));
+      former.stop();
+      const server = new MemoryNameServer({}, undefined, path);
+      try {
+        const register = (name: string, id: number) =>
+          server.api().registerBroker(introduction(name, id), topics("T", "U"));
+        await register("a", 0);
+        await register("b", 1);
+        const route = server.api().topicRoute("T");
+        await turns(2);
+        if (returns) await register("b", 0);
+        server.clock.advance(returns ? 20 : 2500);
+        assert.deepEqual((await route)!.brokerDatas.map(({ brokerAddrs }) => brokerAddrs.has(0)), [
+          true,
+          returns,
+        ]);
+      } finally {
+        server.remove();
+      }
+    }));
+}

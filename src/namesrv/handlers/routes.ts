@@ -11,14 +11,18 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { HandlerTable, Request } from "../../remoting/request.ts";
 import type { KvTable } from "../kv_table.ts";
 import { withActingMasters, withinZone } from "../route_answer.ts";
+import type { Roster } from "../roster.ts";
 import type { RouteTable } from "../route_table.ts";
 
 type RouteSettings = Pick<NameServerSettings, "orderConfigInRoutes" | "actingMaster" | "routeHoldMs">;
 
 const LOOK_MS = 20;
+/** Brokers find a restarted name server within a second, and clients wait 3 s for a route. */
+const RETURN_MS = 2500;
 
 export interface RouteParts {
   routes: RouteTable;
+  roster: Pick<Roster, "awaitsMaster">;
   kv: KvTable;
   clock: Clock;
   /** Read at each request. */
@@ -32,11 +36,13 @@ export function routeHandlers(parts: RouteParts): HandlerTable {
 
   function handleRoute(request: Request): Response | Promise<Response> {
     const { topic, acceptStandardJsonOnly, __ZONE_MODE, __ZONE_NAME } = routeRequest.decode(request.fields);
-    if (parts.clock.monotonicMs() - startedMs < parts.settings().routeHoldMs) {
+    const upMs = parts.clock.monotonicMs() - startedMs;
+    if (upMs < parts.settings().routeHoldMs) {
       throw new ResponseError(ResponseCode.SYSTEM_ERROR, "name server not ready");
     }
     // A producer that gets a route without a master fails its sends, or avoids that set until its next poll.
-    if (topic !== undefined && parts.routes.awaitsMaster(topic)) {
+    const isFilling = upMs < RETURN_MS && parts.roster.awaitsMaster;
+    if (isFilling || (topic !== undefined && parts.routes.awaitsMaster(topic))) {
       request.unwatch();
       return sleep(parts.clock, LOOK_MS).then(() => handleRoute(request));
     }
