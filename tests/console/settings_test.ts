@@ -54,17 +54,25 @@ test("a console collects its figures with its own account", () =>
     });
   }));
 
-opensslTest("a console serves HTTPS with its certificate", () =>
+opensslTest("a console serves HTTPS with its certificate, and reloads it", () =>
   withAuthority((ca) => {
     const { certPath, keyPath } = ca.issue("console");
     return withConsole([], [`consoleCertPath=${certPath}`, `consoleKeyPath=${keyPath}`], async (port) => {
-      const socket = connect({ host: "127.0.0.1", port, ca: readFileSync(ca.certPath, "utf8") });
-      try {
-        await once(socket, "secureConnect");
-        socket.write(`GET / HTTP/1.1\r\nHost: 127.0.0.1:${port}\r\n\r\n`);
-        assert.match(String(await once(socket, "data")), /^HTTP\/1.1 200/);
-      } finally {
-        socket.destroy();
-      }
+      const servedNames = async () => {
+        const socket = connect({ host: "127.0.0.1", port, ca: readFileSync(ca.certPath, "utf8") });
+        try {
+          await once(socket, "secureConnect");
+          const names = socket.getPeerCertificate().subjectaltname!;
+          socket.write(`GET / HTTP/1.1\r\nHost: 127.0.0.1:${port}\r\n\r\n`);
+          const [response] = await Promise.race([once(socket, "data"), once(socket, "close")]);
+          assert.match(String(response), /^HTTP\/1.1 200/);
+          return names;
+        } finally {
+          socket.destroy();
+        }
+      };
+      assert.doesNotMatch(await servedNames(), /renewed/);
+      ca.issue("console", { names: "DNS:renewed,DNS:localhost,IP:127.0.0.1" });
+      await eventually(() => servedNames().then((names) => names.includes("renewed"), () => false));
     });
   }));
