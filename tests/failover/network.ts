@@ -10,6 +10,8 @@ import { atExit } from "../interop/child.ts";
 import { type Host, isOnPath } from "./server.ts";
 
 const SUBNET = "10.99.0";
+/** The address of the test's own process. */
+export const OWN_IP = `${SUBNET}.254`;
 const VARIABLE = "RMQ_TEST_NETWORK";
 
 /** The command that runs a script. */
@@ -97,7 +99,7 @@ function build(name: string, machines: readonly number[]): void {
   atExit(() => namespaces.forEach((namespace) => spawnSync("ip", ["netns", "delete", namespace])));
   for (const namespace of namespaces) ip(`netns add ${namespace}`), ip(`-n ${namespace} link set lo up`);
   ip(`-n ${name} link add bridge0 type bridge`);
-  ip(`-n ${name} address add ${SUBNET}.254/24 dev bridge0`);
+  ip(`-n ${name} address add ${OWN_IP}/24 dev bridge0`);
   ip(`-n ${name} link set bridge0 up`);
   for (const n of machines) {
     const machine = `${name}-${n}`;

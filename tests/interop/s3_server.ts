@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** SeaweedFS as a real S3 server, on 127.0.0.1 only. It needs `weed` on the PATH. */
+/** SeaweedFS as a real S3 server, on one address only. It needs `weed` on the PATH. */
 import { spawnSync } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,8 +21,8 @@ export interface S3Server {
   stop(): Promise<void>;
 }
 
-/** Resolves when `BUCKET` exists and takes objects. */
-export async function startS3Server(): Promise<S3Server> {
+/** Resolves when `BUCKET` exists and takes objects. @param ip another one only in a test's own network */
+export async function startS3Server(ip = "127.0.0.1"): Promise<S3Server> {
   const directory = temporaryDirectory();
   const port = await freePort([0, 1, 2, 3, 4, 5, 6, 7]);
   const [accessKey, secretKey] = ["test-access", "test-secret"];
@@ -42,8 +42,8 @@ export async function startS3Server(): Promise<S3Server> {
       "-logtostderr",
       "server",
       `-dir=${directory.path}`,
-      "-ip=127.0.0.1",
-      "-ip.bind=127.0.0.1",
+      `-ip=${ip}`,
+      `-ip.bind=${ip}`,
       "-master.telemetry=false",
       ...ports,
     ],
@@ -60,7 +60,7 @@ export async function startS3Server(): Promise<S3Server> {
     );
   };
   const access = {
-    endpoint: `http://127.0.0.1:${port}`,
+    endpoint: `http://${ip}:${port}`,
     region: "us-east-1",
     credentials: { accessKey, secretKey },
     isPathStyle: true,

@@ -8,6 +8,7 @@ import { adminCommand } from "./command.ts";
 import { byName } from "../../admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
 import { backupCommand, restoreCommand } from "./deployment/backup.ts";
+import { catchUpCommand } from "./deployment/catch_up.ts";
 import { deployCommand } from "./deployment/deploy.ts";
 import { destroyCommand } from "./deployment/destroy.ts";
 import { fetchCommand } from "./deployment/fetch.ts";
@@ -113,4 +114,5 @@ export const clusterCommands = [
   restoreCommand,
   fetchCommand,
   destroyCommand,
+  catchUpCommand,
 ];

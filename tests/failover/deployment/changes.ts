@@ -11,11 +11,16 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
+import { connect as connectPlain, type Socket } from "node:net";
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { connect } from "node:tls";
 import { once } from "node:events";
+import { openObjectStore } from "../../../src/base/objects/open.ts";
 import { eventually } from "../../harness/until.ts";
 import { PATIENCE_MS } from "../../interop/child.ts";
+import { BUCKET, startS3Server } from "../../interop/s3_server.ts";
+import { OWN_IP } from "../network.ts";
 import type { Host } from "../server.ts";
 import { CONTEXT, type Life, ODD } from "./life.ts";
 import { SHARED } from "./machines.ts";
@@ -80,12 +85,53 @@ export async function renewCertificates(life: Life): Promise<void> {
   life.folder.edit("certificatesValidUntil", `${year}-01-31`);
   life.folder.edit("certificateNames", ["mq.example.com"]);
   const output = await life.ledger.withoutFailedSend(() => life.succeeds("deploy"));
-  assert.deepEqual(restartsIn(output), ["namesrv", "namesrv", "namesrv"]);
+  assert.deepEqual(restartsIn(output), []);
   for (const port of [9876, 8876, 9878, 9879, 10911, 8081]) {
     const certificate = await certificateAt(life, life.hosts[1], port);
     assert.match(certificate.validTo, new RegExp(`${year} GMT`), `port ${port}`);
     assert.equal(certificate.checkHost("mq.example.com") === undefined, port === 9879);
   }
+}
+
+/** etcd listens on every address, so its certificates alone keep others out. */
+export async function askEtcdAsStranger({ folder, hosts: [{ ip }] }: Life): Promise<void> {
+  const identity = (stem: string) => {
+    const [cert, key] = ["pem", "key"].map((ending) => folder.read(`hosts/${ip}/config/${stem}.${ending}`));
+    return { cert, key };
+  };
+  const isServed = (socket: Socket) =>
+    new Promise<boolean>((resolve) => {
+      socket.on("data", (data) => resolve(String(data).startsWith("HTTP/1.1 200")));
+      socket.on("error", () => resolve(false)).on("close", () => resolve(false));
+      socket.write(`GET /version HTTP/1.1\r\nHost: ${ip}\r\nConnection: close\r\n\r\n`);
+    }).finally(() => socket.destroy());
+  for (const port of [9879, 9880]) {
+    const secure = (keys = {}) => connect({ host: ip, port, ...keys, rejectUnauthorized: false });
+    assert.ok(!await isServed(connectPlain({ host: ip, port })), `port ${port} without TLS`);
+    assert.ok(!await isServed(secure()), `port ${port} without a certificate`);
+    assert.ok(!await isServed(secure(identity("server"))), `port ${port} with a certificate of rmq`);
+    // A peer must also come from the address in its certificate.
+    assert.equal(await isServed(secure(identity("etcd"))), port === 9879);
+  }
+}
+
+/** From here on the hosts back up to S3, and a restore reads from there. */
+export async function moveBackupsToS3(life: Life): Promise<void> {
+  const { access, stop } = await startS3Server(OWN_IP);
+  life.stopsAtEnd.push(stop);
+  const { endpoint, region, credentials: { accessKey, secretKey } } = access;
+  const credentials = `[default]\naws_access_key_id=${accessKey}\naws_secret_access_key=${secretKey}\n`;
+  writeFileSync(join(life.folder.path, "secrets/s3"), credentials);
+  const location = `s3://${BUCKET}/prod`;
+  life.folder.edit("backup", { location, every: "60s", endpoint, region, credentialsFile: "secrets/s3" });
+  assert.deepEqual(restartsIn(await life.succeeds("deploy")), []);
+  const objects = await openObjectStore({ bucket: BUCKET, prefix: "prod" }, access);
+  await eventually(async () => {
+    await setTimeout(1000);
+    return (await objects.list("broker-a/backups")).length > 0;
+  }, PATIENCE_MS);
+  objects.close();
+  await life.succeeds("backup");
 }
 
 export async function upgrade(life: Life): Promise<void> {
@@ -177,7 +223,7 @@ export async function loseFolder(life: Life): Promise<void> {
   await ledger.withoutFailedSend(() => life.succeeds("rotate", "authority"));
   await life.restartShop();
   await ledger.withoutFailedSend(() =>
-    life.succeedsWhenRepeated(/^Restarting namesrv/, "rotate", "authority", "--finish")
+    life.succeedsWhenRepeated(/^Restarting etcd/, "rotate", "authority", "--finish")
   );
   assert.ok(!(await certificateAt(life, hosts[0], 10911)).verify(former.publicKey));
   assert.ok(!folder.read("ca.pem").includes(former.toString()));

@@ -16,7 +16,9 @@ const absent = ["etcd", "ssh", "sshd", "systemctl", "unshare", "setpriv", "flock
 );
 const missing = absent === undefined ? networkMissing() : `${absent} is not installed`;
 
-const noJava = notLongRun ?? await apacheMissing("4.9.7") ?? await apacheMissing("5.5.0");
+const notLong = notLongRun ?? (isOnPath("sudo") ? undefined : "sudo is not installed");
+const noS3 = !isOnPath("weed") && "weed is not installed";
+const noJava = notLong ?? await apacheMissing("4.9.7") ?? await apacheMissing("5.5.0");
 
 function runScript(path: string, ...args: string[]): Promise<void> {
   const [program, ...first] = RUNTIME;
@@ -42,7 +44,7 @@ testUnless(notAllInterop, missing)(
   () => runScenario("short"),
 );
 
-testUnless(notLongRun, missing)(
+testUnless(notLong, noS3, missing)(
   "a cluster lives through years of changes, mistakes and losses, and misses no acknowledged message",
   { timeout: 3_600_000 },
   () => runScenario("years"),
@@ -54,19 +56,19 @@ testUnless(noJava, missing)(
   () => installNode().then(() => runScenario("stock")),
 );
 
-testUnless(notLongRun, noReleasedExecutable, missing)(
+testUnless(notLong, noReleasedExecutable, missing)(
   "a cluster that the release has deployed is taken over and upgraded",
   { timeout: 900_000 },
   () => runScenario("released"),
 );
 
-testUnless(notLongRun, missing)(
+testUnless(notLong, missing)(
   "a DLedger group moves, and the member with the imported store becomes the first master",
   { timeout: 600_000 },
   () => runScenario("import"),
 );
 
-testUnless(notLongRun, missing)(
+testUnless(notLong, missing)(
   "a classic master without a store starts after its slave, and takes that one's log",
   { timeout: 600_000 },
   () => runScenario("pair"),

@@ -15,10 +15,10 @@ export class Ledger {
   #sentCount = 0;
   #stop: (() => Promise<void>) | undefined;
 
-  /** The producer waits for a master as it does by default, because a handover is slow on a busy machine. */
+  /** Like a stock client, the producer tries a send three times, and does not wait for a master. */
   async start(connection: Pick<ProducerOptions, "nameServers" | "credentials" | "tls">): Promise<void> {
     await this.stop();
-    const producer = new Producer({ ...connection, group: "shop", timeoutMs: 20_000 });
+    const producer = new Producer({ ...connection, group: "shop", timeoutMs: 20_000, failoverTimeoutMs: 0 });
     let isStopped = false;
     const sending = (async () => {
       while (!isStopped) {
@@ -58,9 +58,14 @@ export class Ledger {
     try {
       const { status } = await producer.send({ topic: "orders", body });
       if (status === "SEND_OK") this.acknowledged.push(body);
-      else this.#failures.push(`${body}: ${status}`);
+      else this.#onFailure(`${body}: ${status}`);
     } catch (error) {
-      this.#failures.push(`${body}: ${messageOf(error)}`);
+      this.#onFailure(`${body}: ${messageOf(error)}`);
     }
+  }
+
+  #onFailure(text: string): void {
+    console.log(`A send has failed. ${text}`);
+    this.#failures.push(text);
   }
 }

@@ -25,6 +25,8 @@ export class Life {
   environment: Record<string, string> = {};
   /** The time that clients get to poll their routes. The ledger's producer asks again after an error. */
   pause = "2s";
+  sshUser = "root";
+  readonly stopsAtEnd: (() => Promise<void>)[] = [];
   readonly #all: readonly Host[];
   readonly #unused: Host[];
   #password = "";
@@ -51,7 +53,7 @@ export class Life {
   /** Starts `rmq cluster COMMAND FOLDER`. */
   start(command: string, options: readonly string[] = [], folder = this.folder.path): Child {
     const common = [
-      ...["--ssh-config", this.machines.sshConfig],
+      ...["--ssh-config", this.machines.sshConfig, "--ssh-user", this.sshUser],
       ...command === "backup" ? [] : ["--yes"],
       ...["backup", "fetch", "destroy"].includes(command) ? [] : ["--pause", this.pause],
     ];

@@ -44,8 +44,13 @@ export async function changeWhileHostIsDown(life: Life): Promise<void> {
   const output = await life.fails(new RegExp(`${host.ip} does not answer, and is left out`), "deploy");
   assert.equal(output.match(/^Restarting broker-a/gm)?.length, 2, output);
   await machines.boot(host);
-  await life.succeeds("deploy");
+  const members = async () => (await folder.run("broker", "set", ...CONTEXT)).out;
+  await eventually(async () => (await members()).match(/(master|slave) +yes/g)?.length === 3, PATIENCE_MS);
   assert.match((await certificateAt(life, host, 10911)).validTo, new RegExp(`${year} GMT`));
+  assert.match(
+    await life.rmq("broker", "config", "get", "-b", `${host.ip}:10911`, "flushDiskType"),
+    /\bSYNC_FLUSH/,
+  );
   await life.isUpToDate();
 }
 

@@ -28,6 +28,12 @@ const SYSTEMD = "/lib/systemd/systemd";
 /** A directory that all machines share, like a network file system. */
 export const SHARED = "/mnt/shared";
 
+/** A user with sudo, as Debian sets it up, and with a strict umask. */
+export const OPERATOR = "operator";
+const SUDOERS = `Defaults env_reset, use_pty, umask=0077, secure_path="/usr/sbin:/usr/bin"
+${OPERATOR} ALL=(ALL) NOPASSWD: ALL
+`;
+
 const DIRECTORIES = "usr local/bin opt var/lib var/log var/tmp tmp run proc sys dev root srv old mnt/shared";
 const COPIED = ["pam.d", "security", "alternatives", "ld.so.cache", "login.defs", "os-release"];
 const SSH_OPTIONS = "KexAlgorithms curve25519-sha256\nCiphers aes128-gcm@openssh.com\n";
@@ -114,9 +120,11 @@ export class Machines {
     for (const path of DIRECTORIES.split(" ")) mkdirSync(join(root, path), { recursive: true });
     for (const path of ["tmp", "var/tmp"]) execFileSync("chmod", ["1777", join(root, path)]);
     for (const name of ["bin", "sbin", "lib", "lib64"]) symlinkSync(`usr/${name}`, join(root, name));
-    write("etc/passwd", "root:x:0:0::/root:/bin/sh\nsshd:x:150:150::/run/sshd:/bin/false\n");
-    write("etc/group", "root:x:0:\nsshd:x:150:\n");
-    write("etc/shadow", "root:*:19000::::::\nsshd:*:19000::::::\n");
+    const users = Object.entries({ root: 0, sshd: 150, [OPERATOR]: 1000 });
+    write("etc/passwd", users.map(([name, id]) => `${name}:x:${id}:${id}::/:/bin/sh\n`).join(""));
+    write("etc/group", users.map(([name, id]) => `${name}:x:${id}:\n`).join(""));
+    write("etc/shadow", users.map(([name]) => `${name}:*:19000::::::\n`).join(""));
+    write("etc/sudoers", SUDOERS);
     write("etc/machine-id", `${crypto.randomUUID().replaceAll("-", "")}\n`);
     write("etc/hosts", `127.0.0.1 localhost ${hostname()}\n`);
     for (const name of COPIED.filter((one) => existsSync(`/etc/${one}`))) {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * `scenario.ts EXECUTABLE FORM` lives a cluster's life on machines with systemd. An application sends all the
- * time, and after each chapter the cluster must have every message that it has acknowledged.
+ * time, and after each chapter the cluster must have every message that it has acknowledged. In place of FORM,
+ * the names of chapters of `years` run those on a new cluster.
  */
 import process from "node:process";
 import { fileURLToPath } from "node:url";
@@ -11,6 +12,7 @@ import { exchangeOverGrpc, withStockClients } from "./clients.ts";
 import * as firstDays from "./first_days.ts";
 import { Life } from "./life.ts";
 import * as losses from "./losses.ts";
+import { OPERATOR } from "./machines.ts";
 
 const MACHINE_COUNT = 11;
 
@@ -20,11 +22,13 @@ const FORMS: Record<string, readonly ((life: Life) => Promise<void>)[]> = {
     firstDays.describe,
     firstDays.deployWhatDoesNotServe,
     firstDays.deploy,
+    changes.askEtcdAsStranger,
     changes.changeSetting,
     changes.makeMistakes,
     changes.renewCertificates,
     changes.upgrade,
     changes.stopMasterBySystemd,
+    changes.moveBackupsToS3,
     losses.loseDataDisk,
     losses.changeWhileHostIsDown,
     losses.replaceLostHost,
@@ -48,13 +52,22 @@ const FORMS: Record<string, readonly ((life: Life) => Promise<void>)[]> = {
   pair: [firstDays.pairWithStoreOnSlave],
 };
 
+function chapterOf(name: string) {
+  const chapter = FORMS.years.find((one) => one.name === name);
+  if (chapter === undefined) throw new Error(`${name} is neither a form nor a chapter.`);
+  return chapter;
+}
+
 exitOnSignals();
-const [executable, form] = process.argv.slice(2);
+const [executable, ...names] = process.argv.slice(2);
+const chapters = FORMS[names[0]] ?? [firstDays.describe, firstDays.deploy, ...names.map(chapterOf)];
 const network = await Network.enter(fileURLToPath(import.meta.url), MACHINE_COUNT);
 const life = new Life(executable, network.hosts);
-for (const chapter of FORMS[form]) {
+if (names[0] !== "short") life.sshUser = OPERATOR;
+for (const chapter of chapters) {
   console.log(`== ${chapter.name}`);
   await chapter(life);
   if (life.ledger.acknowledged.length > 0 && chapter !== changes.destroy) await life.missesNothing();
 }
+for (const stop of life.stopsAtEnd) await stop();
 process.exit(0);

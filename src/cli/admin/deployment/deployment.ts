@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
+import type { Cluster } from "../../../admin/cluster.ts";
 import { confirm } from "../../command/confirm.ts";
 import { asAdministrator, asInnerUser, saveContext } from "./administrator.ts";
 import { descriptionFile, descriptionOf, hasFailover, readDocument } from "./description.ts";
@@ -19,6 +20,7 @@ import {
   setAdministratorPassword,
   type UserCopy,
 } from "./new_users.ts";
+import { nameServerAt, PARCELS, sealedParcel } from "./parcels.ts";
 import { type HostPlan, type Plan, planDeployment, type PlanOptions } from "./plan.ts";
 import { absenceWarnings, planLines } from "./plan_text.ts";
 import { Repairs } from "./repairs.ts";
@@ -114,7 +116,7 @@ export class Deployment {
 
   async apply(): Promise<void> {
     const { site } = this.plan;
-    await this.prepareHosts();
+    const revision = await this.prepareHosts();
     // The servers of a rotation or a restore may know another password of the administrator.
     const { command, operand } = unfinishedIn(site.folder) ?? {};
     const resetsAccounts = command === "restore" || (command === "rotate" && operand === "secrets");
@@ -142,19 +144,24 @@ export class Deployment {
       });
       await rollout.returnMasters();
       if (resetsAccounts) await deleteFormerInnerUsers(running);
+      await running.withRetries(() => this.#leaveParcels(cluster, revision));
     });
     await onEach(this.plan.hosts, (plan) => this.#schedule(plan));
   }
 
-  /** Gives the hosts the revision, the programs, and all files but the configuration and the unit of each server. */
-  async prepareHosts(): Promise<void> {
+  /**
+   * Gives the hosts the revision, the programs, and all files but the configuration and the unit of each server.
+   * @returns the number of the revision
+   */
+  async prepareHosts(): Promise<number> {
     const { site, text } = this.described;
     writeGenerated(site, this.generated);
     saveContext(site, this.fleet.surroundings);
     await onEach(this.plan.hosts, (plan) => this.#copyPrograms(plan));
     const latest = latestRevision(this.survey);
     const { digest } = folderRevision(site.folder, text);
-    const revision = latest?.digest === digest ? latest : {
+    // The digest leaves out certificates, and a host that is down takes only a later revision than its own.
+    const revision = latest?.digest === digest && this.plan.absent.length === 0 ? latest : {
       number: (latest?.number ?? 0) + 1,
       digest,
       time: new Date().toISOString(),
@@ -175,6 +182,22 @@ export class Deployment {
       ]);
     });
     noteRevisions(site.folder, [revision]);
+    return revision.number;
+  }
+
+  /** Call once the other hosts serve with the same change. Also deletes the parcels that no host needs. */
+  async #leaveParcels(cluster: Cluster, revision: number): Promise<void> {
+    const { site, absent } = this.plan;
+    const { nameServers, ports } = site.description;
+    for (const present of nameServers.filter((host) => !absent.includes(host))) {
+      const nameServer = nameServerAt(cluster, addressAt(site, present, ports.nameServer));
+      for (const host of (await nameServer.listKv(PARCELS))?.keys() ?? []) {
+        if (!absent.includes(host)) await nameServer.deleteKv(PARCELS, host);
+      }
+      for (const host of absent) {
+        await nameServer.putKv(PARCELS, host, sealedParcel(this.generated, host, revision));
+      }
+    }
   }
 
   async #copyPrograms({ name, programs }: HostPlan): Promise<void> {
@@ -324,6 +347,7 @@ export class Deployment {
     const timersIn = (some: readonly HostFile[]) =>
       some.filter((file) => file.host === name && file.name.endsWith(".timer")).map((file) => file.name);
     await this.#host(name).removeUnits(obsoleteUnits);
+    await this.#host(name).enableCatchUp();
     await this.#host(name).startTimers(timersIn(this.generated.hostFiles), timersIn(files));
   }
 

@@ -19,7 +19,7 @@ import {
 import { configurationOf, GENERATED, hasSecretSetting, yamlText } from "./server_settings.ts";
 import { configFileOf, type Server, serversOn } from "./servers.ts";
 import { addressAt, nameServerAddresses, type Site } from "./site.ts";
-import { backupUnitsOf, unitNameOf, unitOf } from "./units.ts";
+import { backupUnitsOf, catchUpUnitNameOf, catchUpUnitOf, unitNameOf, unitOf } from "./units.ts";
 
 export interface HostFile {
   readonly host: string;
@@ -40,11 +40,9 @@ export interface Generated {
 export const IGNORED =
   `# These hold keys and passwords. Back up ${SECRETS}/ elsewhere.\n${SECRETS}/\nhosts/\nlocal/\n`;
 
-/** Servers reload all other keys and certificates. The console, in the name server, does not reload its own. */
+/** Servers reload all other keys and certificates. */
 const READ_ONCE_BY: Readonly<Record<string, readonly Server["kind"][]>> = {
   "password.key": ["namesrv", "broker"],
-  "server.pem": ["namesrv"],
-  "own.pem": ["namesrv"],
   "etcd-ca.pem": ["etcd"],
 };
 
@@ -95,6 +93,7 @@ export async function generate(site: Site): Promise<Generated> {
       add("systemd", { [unitNameOf(site, server)]: unitOf(site, server) }, [server]);
       add("systemd", backupUnitsOf(site, server));
     }
+    if (!site.isLocal) add("systemd", { [catchUpUnitNameOf(site)]: catchUpUnitOf(site, host) });
     const identity = await identityFiles(site, secrets, host, "server", authority);
     add("config", { ...identity, "ca.pem": trusted, "password.key": passwordKey });
     if (certificates) add("config", { "cluster-ca.pem": authority.trusted });

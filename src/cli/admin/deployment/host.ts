@@ -10,7 +10,15 @@ import type { Program } from "./programs.ts";
 import { configFileOf, type Server } from "./servers.ts";
 import { type Site, storeOf } from "./site.ts";
 import { sh, type Ssh } from "./ssh.ts";
-import { ACCOUNT, backupAccessOf, backupUnitNameOf, ETCD_JOINED, EXECUTABLE, unitNameOf } from "./units.ts";
+import {
+  ACCOUNT,
+  backupAccessOf,
+  backupUnitNameOf,
+  catchUpUnitNameOf,
+  ETCD_JOINED,
+  EXECUTABLE,
+  unitNameOf,
+} from "./units.ts";
 
 export const FORMER_EXECUTABLE = `${EXECUTABLE}.former`;
 /** Exists until the host's servers have served with its new executable. */
@@ -191,6 +199,11 @@ export class Host {
     if (timers.length === 0) return;
     const restart = changed.map((timer) => sh`systemctl restart ${timer}`);
     await this.#run([sh`systemctl enable --quiet --now ${timers}`, ...restart]);
+  }
+
+  /** Lets the host ask for missed changes at each boot. */
+  async enableCatchUp(): Promise<void> {
+    await this.#run([sh`systemctl enable --quiet ${catchUpUnitNameOf(this.site)}`]);
   }
 
   /** Stops and deletes units, in this order. */

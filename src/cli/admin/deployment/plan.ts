@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides what a deployment changes. It asks no host, and changes nothing. */
+import { compareVersions } from "../../../base/version.ts";
 import { commitmentOfSet } from "./commitments.ts";
 import { hasFailover } from "./description.ts";
 import type { Generated, HostFile } from "./generate.ts";
@@ -8,7 +9,7 @@ import type { Program } from "./programs.ts";
 import { hostProblems, requireEnoughHosts, stakesOf } from "./refusals.ts";
 import { type Server, serversOf } from "./servers.ts";
 import type { Site } from "./site.ts";
-import { unitNameOf } from "./units.ts";
+import { catchUpUnitNameOf, unitNameOf } from "./units.ts";
 import { chooseEtcd, chooseRmq, type LocalPrograms, versionWarnings } from "./versions.ts";
 
 export interface HostPlan {
@@ -115,6 +116,9 @@ function hostPlans(
 
     const files = own.filter((file) => state.files[file.place].get(file.name) !== file.content);
     const readers = files.flatMap((file) => file.readers.map(({ name }) => name));
+    if (files.some(({ name }) => /^(server|own)\.pem$/.test(name)) && !consoleReloads(state)) {
+      readers.push("namesrv");
+    }
     const isOutdated = (server: Server) => readers.includes(server.name) || needs(state, server, "restart");
     const starts = servers.filter((server) => {
       if (startsAll || (server.kind === "etcd" && !state.hasEtcdData)) return true;
@@ -141,12 +145,16 @@ function hostPlans(
   return plans;
 }
 
+/** Before 0.3.0, the console in a name server read its certificate only at the start. */
+const consoleReloads = ({ rmq }: HostState) => compareVersions(rmq?.build?.version ?? "0.0.0", "0.3.0") >= 0;
+
 /** A set may be named `backup` too, so the dots count. */
 const isBackupUnit = (unit: string) => /^[^.]+\.[^.]+\.backup\.(service|timer)$/.test(unit);
 
 function hostWarnings(site: Site, { name, state, servers }: HostPlan, options: PlanOptions): string[] {
   const { programs: { rmq }, removedSet = "" } = options;
-  const expected = [...servers, { name: removedSet }].map((server) => unitNameOf(site, server));
+  const expected = [...servers, { name: removedSet }].map((server) => unitNameOf(site, server))
+    .concat(catchUpUnitNameOf(site));
   const strays = [...state.files.systemd.keys()]
     .filter((unit) => unit.endsWith(".service") && !isBackupUnit(unit) && !expected.includes(unit));
   return [

@@ -73,7 +73,9 @@ export function absenceWarnings(
     restarts.some((server) => server.name === name)
   );
   return [
-    ...absent.map((host) => `${host} does not answer, and is left out. Repeat the command when it is back.`),
+    ...absent.map((host) =>
+      `${host} does not answer, and is left out. It gets new settings and certificates when it boots. For other changes, repeat the command when it is back.`
+    ),
     ...thin.map(({ name }) => `${name} has no member to spare, so it rejects sends while one restarts.`),
   ];
 }

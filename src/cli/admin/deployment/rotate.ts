@@ -45,7 +45,6 @@ const PLANS = {
   ],
   finish: [
     "give every host new keys and certificates; clients without the new ca.pem can't connect from then on",
-    "restart the name servers, one at a time",
     "stop trusting the former authorities, and restart etcd, one member at a time",
   ],
 } as const;
@@ -90,7 +89,13 @@ export const rotateCommand = adminCommand({
       if (what === "secrets") { for (const error of survey.unreachable.values()) throw new Error(error); }
       if (!begun && !existsSync(join(folder, SECRETS, "ca.next.pem"))) requireDeployed(described, survey);
       for (const line of PLANS[given.finish ? "finish" : what]) await out.line(line);
-      for (const text of absenceWarnings(site, [...survey.unreachable.keys()], [])) fleet.warn(text);
+      const absent = [...survey.unreachable.keys()];
+      const warnings = given.finish
+        ? absent.map((host) =>
+          `${host} does not answer. It can't serve until a deployment gives it its new keys.`
+        )
+        : absenceWarnings(site, absent, []);
+      for (const text of warnings) fleet.warn(text);
       if (given["dry-run"]) return 0;
       await confirm(surroundings, given.yes, `Rotate the ${what} of ${site.description.name}`);
       const note = (values: Record<string, string>) =>

@@ -4,7 +4,7 @@ import { posix } from "node:path";
 import { parseDuration } from "../../../base/text/time_text.ts";
 import { hasFailover } from "./description.ts";
 import { GENERATED } from "./server_settings.ts";
-import { argumentsOf, type Server } from "./servers.ts";
+import { argumentsOf, type Server, serversOn } from "./servers.ts";
 import { type Site, storeOf } from "./site.ts";
 
 export const EXECUTABLE = "/usr/local/bin/rmq";
@@ -68,6 +68,35 @@ function etcdConditions(site: Site, { host }: Server): string {
   const { config, data } = site.directories(host);
   const conditions = [`!${posix.join(config, ETCD_JOINED)}`, posix.join(data, "etcd/member/wal")];
   return conditions.map((path) => `ConditionPathExists=|${path.replaceAll("%", "%%")}\n`).join("");
+}
+
+/** The second dot keeps the name apart from those of sets. */
+export function catchUpUnitNameOf({ description }: Site): string {
+  return `rmq-${description.name}.host.catch-up.service`;
+}
+
+/** Runs only at boot, because servers that are running would not notice new settings. They start also if it fails. */
+export function catchUpUnitOf(site: Site, host: string): string {
+  const { config } = site.directories(host);
+  return `${GENERATED}[Unit]
+Description=Missed changes of the rmq cluster ${site.description.name}
+After=network-online.target
+Wants=network-online.target
+Before=${serversOn(site, host).map((server) => unitNameOf(site, server)).join(" ")}
+RefuseManualStart=yes
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=-${EXECUTABLE} ${commandLine(["cluster", "catch-up", config, host])}
+User=${ACCOUNT}
+Group=${ACCOUNT}
+TimeoutStartSec=1min
+${sandbox([config])}
+
+[Install]
+WantedBy=multi-user.target
+`;
 }
 
 /** What `rmq store backup` and `restore` need to reach a set's backups. Undefined if the cluster has none. */

@@ -71,7 +71,7 @@ test(
 
     const before = folder.files();
     const grown = await folder.changedBy(() => folder.init("--hosts", [...HOSTS, "10.0.0.4"].join(",")));
-    assert.deepEqual(grown.filter((path) => before.has(path) && !path.endsWith("deployed.txt")), [
+    assert.deepEqual(grown.filter((path) => before.has(path) && !/deployed\.txt|catch-up/.test(path)), [
       ...onEach("namesrv.properties"),
       "prometheus.yml",
     ]);

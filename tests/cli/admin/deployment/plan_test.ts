@@ -168,10 +168,13 @@ withCluster("a new secret is refused, also by hosts that 0.2.0 deployed", async 
 });
 
 withCluster(
-  "renewed certificates restart only the name servers, for their console",
+  "renewed certificates restart no server, but for a name server whose console can't reload them",
   async (folder, survey) => {
     folder.edit("certificatesValidUntil", `${new Date().getFullYear() + 5}-01-31`);
-    assert.deepEqual(await restartsOf(folder, survey), ["namesrv on a", "namesrv on b", "namesrv on c"]);
+    assert.deepEqual(await restartsOf(folder, survey), []);
+    assert.deepEqual(await restartsOf(folder, changed(survey, { b: { rmq: rmqOf("0.2.0") } })), [
+      "namesrv on b",
+    ]);
   },
 );
 
