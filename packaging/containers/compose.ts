@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import { posix } from "node:path";
 import { stringify } from "yaml";
+import { CONTAINER_HOSTS } from "../../src/cli/admin/deployment/container_secrets.ts";
 import {
   argumentsOf,
   type Container,
@@ -8,34 +10,39 @@ import {
   ETCD_PROGRAM,
   GENERATED,
   RMQ_IMAGE,
+  SECRET_FILES,
 } from "./cluster.ts";
 
 /** Docker makes root the owner of a volume whose directory is not in the image. */
 const VOLUME = "/home/nonroot";
 
 const HEAD = `# ${GENERATED}
-# Automatic failover: three members of etcd, three name servers and a set of three brokers. No access control, no TLS.
+# Automatic failover: three members of etcd, three name servers and a set of three brokers, with access control and TLS.
 #   deno task build && docker compose -f conf/docker/failover.yml up
+# The service secrets puts ca.pem and the password of admin, secrets/admin.secret, into the volume of that name.
 # Remoting clients use namesrv-1:9876;namesrv-2:9876;namesrv-3:9876. Give the others all three brokers, broker-a-1
 # to broker-a-3: gRPC on port 8081, MQTT on 1883 and JMS on 5672.
 # For clients outside this network, publish each broker's ports and set brokerIP1 (docs/deploy/containers.md).
 `;
 
 export function composeFile(): string {
-  const containers = containersOf((name, index) => `${name}-${index + 1}`, VOLUME);
-  const builder = containers.find(({ kind }) => kind === "namesrv")!;
-  const serviceOf = (container: Container) => {
-    const { kind, host, settings } = container;
+  const containers = containersOf(CONTAINER_HOSTS.compose, VOLUME);
+  // The image is in no registry: this service builds it for all.
+  const secrets = {
+    image: RMQ_IMAGE,
+    build: { context: "../..", dockerfile: "conf/docker/Dockerfile" },
+    pull_policy: "build",
+    command: ["cluster", "secrets", VOLUME, "compose"],
+    volumes: [`secrets:${VOLUME}`],
+  };
+  const serviceOf = ({ kind, host, settings }: Container) => {
     const args = argumentsOf(kind, settings);
-    // The image is in no registry: one service builds it for all.
-    const source = container === builder
-      ? { build: { context: "../..", dockerfile: "conf/docker/Dockerfile" }, pull_policy: "build" }
-      : { pull_policy: "never", depends_on: [builder.host] };
     return {
       ...kind === "etcd"
         ? { image: ETCD_IMAGE, command: [ETCD_PROGRAM, ...args] }
-        : { image: RMQ_IMAGE, ...source, command: args },
-      volumes: [`${host}:${VOLUME}`],
+        : { image: RMQ_IMAGE, pull_policy: "never", command: args },
+      depends_on: { secrets: { condition: "service_completed_successfully" } },
+      volumes: [`${host}:${VOLUME}`, `secrets:${posix.dirname(SECRET_FILES)}:ro`],
       restart: "unless-stopped",
       stop_grace_period: "2m",
       ulimits: { nofile: 1048576 },
@@ -43,7 +50,7 @@ export function composeFile(): string {
   };
   return HEAD + stringify({
     name: "rmq-failover",
-    services: Object.fromEntries(containers.map((container) => [container.host, serviceOf(container)])),
-    volumes: Object.fromEntries(containers.map(({ host }) => [host, {}])),
+    services: { secrets, ...Object.fromEntries(containers.map((one) => [one.host, serviceOf(one)])) },
+    volumes: { secrets: {}, ...Object.fromEntries(containers.map(({ host }) => [host, {}])) },
   }, { lineWidth: 0, aliasDuplicateObjects: false });
 }

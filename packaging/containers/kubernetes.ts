@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { stringify } from "yaml";
+import { ACCOUNTS_FILE, CONTAINER_HOSTS, MOUNTED } from "../../src/cli/admin/deployment/container_secrets.ts";
 import { yamlText } from "../../src/cli/admin/deployment/server_settings.ts";
 import {
   argumentsOf,
@@ -11,15 +12,22 @@ import {
   GENERATED,
   PORTS,
   RMQ_IMAGE,
+  SECRET_FILES,
 } from "./cluster.ts";
 
 const VOLUME = "/data";
 const ETCD_FILES = "/etc/etcd";
 const NONROOT = 65532;
+const SECRET = "rmq-ha";
+const SECRETS_OF_RMQ = [ACCOUNTS_FILE, "password.key", "ca.pem", "server.pem", "server.key"];
+const SECRETS_OF_ETCD = ["etcd-ca.pem", "etcd.pem", "etcd.key"];
+/** A probe has no certificate, so etcd serves its health and metrics, and nothing else, on a plain port. */
+const ETCD_METRICS_PORT = 2381;
 
 const HEAD = `# ${GENERATED}
-# Automatic failover: three members of etcd, three name servers and a set of three brokers. No access control, no TLS.
-# Build and load the image first: conf/docker/Dockerfile. The pods of each kind need three nodes.
+# Automatic failover: three members of etcd, three name servers and a set of three brokers, with access control and TLS.
+# Build and load the image first: conf/docker/Dockerfile. The pods of each kind need three nodes, and this Secret:
+#   rmq cluster secrets ${SECRET} kubernetes && kubectl create secret generic ${SECRET} --from-file=${SECRET}/${MOUNTED}
 # Remoting clients use rmq-ha-namesrv-0.rmq-ha-namesrv:9876, and the same with -1 and -2.
 `;
 
@@ -36,12 +44,14 @@ interface Workload {
   readonly ports: Readonly<Record<string, number>>;
   readonly storage: string;
   readonly container: object;
+  /** The keys of the Secret that its pods may read. */
+  readonly secrets: readonly string[];
   /** Mounted at `ETCD_FILES`. */
   readonly files?: Readonly<Record<string, string>>;
 }
 
 export function kubernetesFile(): string {
-  const all = containersOf((name, index) => `${nameOf(name)}-${index}.${nameOf(name)}`, VOLUME);
+  const all = containersOf(CONTAINER_HOSTS.kubernetes, VOLUME);
   const of = (kind: Container["kind"]) => all.filter((container) => container.kind === kind);
   const workloads = [etcd(of("etcd")), nameServer(of("namesrv")[0]), broker(of("broker")[0])];
   const documents = workloads.flatMap(objectsOf)
@@ -50,19 +60,21 @@ export function kubernetesFile(): string {
 }
 
 function etcd(members: readonly Container[]): Workload {
+  const metrics = { "listen-metrics-urls": `http://0.0.0.0:${ETCD_METRICS_PORT}` };
   return {
     name: nameOf("etcd"),
-    ports: { client: PORTS.etcd, peer: PORTS.etcdPeer },
+    ports: { client: PORTS.etcd, peer: PORTS.etcdPeer, metrics: ETCD_METRICS_PORT },
     storage: "8Gi",
+    secrets: SECRETS_OF_ETCD,
     files: Object.fromEntries(
-      members.map((member) => [`${podNameOf(member)}.yml`, yamlText(member.settings)]),
+      members.map((member) => [`${podNameOf(member)}.yml`, yamlText({ ...member.settings, ...metrics })]),
     ),
     container: {
       image: ETCD_IMAGE,
       command: [ETCD_PROGRAM],
       args: [`--config-file=${ETCD_FILES}/$(POD_NAME).yml`],
       env: [fromField("POD_NAME", "metadata.name")],
-      readinessProbe: { httpGet: { path: "/health", port: "client" }, periodSeconds: 5 },
+      readinessProbe: { httpGet: { path: "/health", port: "metrics" }, periodSeconds: 5 },
       resources: resources("100m", "128Mi", "512Mi"),
     },
   };
@@ -73,6 +85,7 @@ function nameServer({ settings }: Container): Workload {
     name: nameOf("namesrv"),
     ports: { remoting: PORTS.nameServer, controller: PORTS.controller, metrics: PORTS.controllerMetrics },
     storage: "1Gi",
+    secrets: [...SECRETS_OF_RMQ, ...SECRETS_OF_ETCD],
     container: {
       image: RMQ_IMAGE,
       // The volume also keeps the keys that are changed at run time.
@@ -104,6 +117,7 @@ function broker({ name, settings }: Container): Workload {
       metrics: metricsPort,
     },
     storage: "100Gi",
+    secrets: SECRETS_OF_RMQ,
     container: {
       image: RMQ_IMAGE,
       args: argumentsOf("broker", { ...settings, ...ofAnyPod }),
@@ -156,7 +170,7 @@ function objectsOf(workload: Workload): object[] {
   ];
 }
 
-function podOf({ name, ports, container, files }: Workload): object {
+function podOf({ name, ports, container, files, secrets }: Workload): object {
   const apart = { topologyKey: "kubernetes.io/hostname", labelSelector: { matchLabels: { app: name } } };
   return {
     terminationGracePeriodSeconds: 120,
@@ -177,9 +191,16 @@ function podOf({ name, ports, container, files }: Workload): object {
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } },
       volumeMounts: [
         { name: "data", mountPath: VOLUME },
+        { name: "secrets", mountPath: SECRET_FILES, readOnly: true },
         ...files ? [{ name: "files", mountPath: ETCD_FILES }] : [],
       ],
     }],
-    ...files && { volumes: [{ name: "files", configMap: { name } }] },
+    volumes: [
+      {
+        name: "secrets",
+        secret: { secretName: SECRET, defaultMode: 0o440, items: secrets.map((key) => ({ key, path: key })) },
+      },
+      ...files ? [{ name: "files", configMap: { name } }] : [],
+    ],
   };
 }

@@ -9,6 +9,7 @@ import { byName } from "../../admin/names.ts";
 import { formatPercent, formatRate } from "../command/text.ts";
 import { backupCommand, restoreCommand } from "./deployment/backup.ts";
 import { catchUpCommand } from "./deployment/catch_up.ts";
+import { secretsCommand } from "./deployment/container_secrets.ts";
 import { deployCommand } from "./deployment/deploy.ts";
 import { destroyCommand } from "./deployment/destroy.ts";
 import { fetchCommand } from "./deployment/fetch.ts";
@@ -115,4 +116,5 @@ export const clusterCommands = [
   fetchCommand,
   destroyCommand,
   catchUpCommand,
+  secretsCommand,
 ];

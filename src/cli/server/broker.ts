@@ -7,7 +7,7 @@ import { loadBrokerConfiguration } from "../../config/broker_config.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { Configuration } from "../../config/configuration.ts";
 import type { GrpcSecurity, LoadedWithProxy } from "../../config/local_proxy.ts";
-import { type Source, sourceOfKey, sourceOfPairs } from "../../config/sources.ts";
+import { type Source, sourceOfKey } from "../../config/sources.ts";
 import type { RunningProxy } from "../../proxy/proxy.ts";
 import { describeOptions, type Given, parseOptions } from "../command/args.ts";
 import { allLogDirectories, type LogPlaces } from "../../store/files/log_directories.ts";
@@ -19,6 +19,7 @@ import { type GrpcDefault, grpcServers } from "./grpc.ts";
 import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
 import { mqttServers } from "./mqtt.ts";
+import { setOptions, setSources } from "./set_options.ts";
 import { logAssumptions } from "../process/assumptions.ts";
 import { logAs } from "../process/log_format.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
@@ -40,7 +41,7 @@ const options = {
     value: "ADDRS",
     help: "Name servers as host:port, separated by ; (overrides all other sources)",
   },
-  set: { value: "KEY=VALUE", multiple: true, help: "Set a key, overriding the file; may be repeated" },
+  ...setOptions,
   printConfigItem: { short: "p", help: "Print all keys with their values, and exit" },
   printImportantConfig: { short: "m", help: "Print the important keys only, and exit" },
   "give-up-slave-log": {
@@ -137,7 +138,7 @@ function logAsBroker({ brokerName, listenPort }: BrokerSettings): void {
 function overridingOf(given: Given<typeof options>): Source[] {
   const { namesrvAddr } = given;
   const nameServers = namesrvAddr === undefined ? [] : [sourceOfKey("-n", "namesrvAddr", namesrvAddr)];
-  return [sourceOfPairs("--set", given.set), ...nameServers];
+  return [...setSources(given), ...nameServers];
 }
 
 /** Runs one broker per file. If one exits, all stop, so that a supervisor restarts the process. */
@@ -161,6 +162,7 @@ async function runSeveral(given: Given<typeof options>, surroundings: Surroundin
     ...given["enable-proxy"] ? ["--enable-proxy"] : [],
     ...given.proxyConfigPath === undefined ? [] : ["-pc", given.proxyConfigPath],
     ...given.set.flatMap((pair) => ["--set", pair]),
+    ...given["set-file"] === undefined ? [] : ["--set-file", given["set-file"]],
     ...Object.keys(logOptions).flatMap((name) => {
       const value = given[name as keyof typeof logOptions];
       return value === undefined || name === "log-dir" ? [] : [`--${name}`, value];

@@ -4,7 +4,6 @@ import { listenProblem } from "../../base/net/listen_problem.ts";
 import type { Configuration } from "../../config/configuration.ts";
 import { loadNameServerConfiguration } from "../../config/name_server_config.ts";
 import type { NameServerSettings } from "../../config/name_server_settings.ts";
-import { sourceOfPairs } from "../../config/sources.ts";
 import { type NameServer, startNameServer } from "../../namesrv/name_server.ts";
 import { describeOptions, parseOptions } from "../command/args.ts";
 import type { Command, Surroundings } from "../command/command.ts";
@@ -13,6 +12,7 @@ import { openOwnConsole, serve } from "./console.ts";
 import { liveConfig } from "./live_config.ts";
 import { configureLogging, logOptions } from "../process/logging.ts";
 import { markNameServer } from "../process/running.ts";
+import { setOptions, setSources } from "./set_options.ts";
 
 const logger = getLogger(["rmq", "config"]);
 
@@ -22,7 +22,7 @@ const options = {
     value: "FILE",
     help: "Configuration file (Java properties with Apache RocketMQ's keys)",
   },
-  set: { value: "KEY=VALUE", multiple: true, help: "Set a key, overriding the file; may be repeated" },
+  ...setOptions,
   printConfigItem: { short: "p", help: "Print all keys with their values, and exit" },
   namesrvAddr: { short: "n", value: "ADDRS", help: "Ignored; accepted for compatibility with Apache" },
   ...logOptions,
@@ -50,7 +50,7 @@ SIGTERM or SIGINT stops it.
     await configureLogging(given, "namesrv", surroundings);
     const { configuration, readFile } = loadNameServerConfiguration({
       file: given.configFile,
-      overriding: [sourceOfPairs("--set", given.set)],
+      overriding: setSources(given),
     });
     for (const warning of configuration.warnings) logger.warn("{warning}", { warning });
     if (given.printConfigItem) {

@@ -81,3 +81,11 @@ for (const form of ["compose", "kubernetes"]) {
     () => runScript("containers.ts", form),
   );
 }
+
+const noKubernetes = ["kube-apiserver", "kube-controller-manager", "kubectl"].find((one) => !isOnPath(one));
+
+testUnless(notLongRun, noKubernetes && `${noKubernetes} is not installed`, missing)(
+  "Kubernetes evicts one member at a time, and no send fails",
+  { timeout: 1_200_000 },
+  () => runScript("evictions.ts"),
+);

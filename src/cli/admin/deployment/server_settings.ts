@@ -22,24 +22,19 @@ export interface Passwords {
   readonly etcd: string | undefined;
 }
 
+const NO_PASSWORDS: Passwords = { admin: "", inner: "", innerUser: "", etcd: undefined };
+
 export type Settings = Record<string, string | number | boolean | undefined>;
 
 /** @throws Error if the server would not start with the description's settings */
 export function configurationOf(site: Site, server: Server, passwords: Passwords): string {
   const { host, set } = server;
-  if (server.kind === "etcd") {
-    return GENERATED + yamlText({ ...etcdSettings(site, host, "https"), ...etcdSecurity(site, host) });
-  }
+  if (server.kind === "etcd") return GENERATED + yamlText(etcdSettings(site, host));
   const section = set ? "brokerSettings" : "nameServerSettings";
   const fixed = managedSettings(site, server, passwords);
   const given = site.description[section];
   requireSettable(section, Object.keys(given), fixed, Object.keys(set ? brokerKeys : nameServerRoleKeys));
-  const defaults = {
-    // A cluster that takes over existing clients may need `permissive` for a while.
-    "tls.server.mode": "enforcing",
-    ...hasFailover(site.description) && failoverDefaults(site, server),
-  };
-  const pairs = Object.entries({ ...defaults, ...given, ...fixed })
+  const pairs = Object.entries({ ...defaultsOf(site, server), ...given, ...fixed })
     .filter(([, value]) => value !== undefined).map(([key, value]) => [key, String(value)] as const);
   const source = { name: section, entries: pairs.map(([key, value]) => ({ key, value })), isInFile: true };
   (set ? loadBrokerConfiguration : loadNameServerConfiguration)({ overriding: [source] });
@@ -58,7 +53,7 @@ export function isSecretKey(key: string): boolean {
 /** The keys of brokers that follow from the description. */
 export function managedBrokerKeys(site: Site): string[] {
   const broker = serversOf(site).find(({ kind }) => kind === "broker")!;
-  return Object.keys(managedSettings(site, broker, { admin: "", inner: "", innerUser: "", etcd: undefined }));
+  return Object.keys(managedSettings(site, broker, NO_PASSWORDS));
 }
 
 function managedSettings(site: Site, { host, set }: Server, passwords: Passwords): Settings {
@@ -68,12 +63,25 @@ function managedSettings(site: Site, { host, set }: Server, passwords: Passwords
   return { ...own, ...securitySettings(site, host, passwords) };
 }
 
-/** A server's settings with failover, but without secrets, access control and TLS, as the files in conf/ have them. */
-export function openSettingsOf(site: Site, server: Server): Settings {
+/** A server's settings with failover, as the files in conf/ have them: without passwords, and without a console. */
+export function publicSettingsOf(site: Site, server: Server): Settings | ReturnType<typeof etcdSettings> {
   const { kind, host, set } = server;
-  if (kind === "etcd") return etcdSettings(site, host, "http");
-  const own = set ? brokerSettings(site, host, set) : nameServerSettings(site, host);
-  return { ...failoverDefaults(site, server), ...set && site.description.brokerSettings, ...own };
+  if (kind === "etcd") return etcdSettings(site, host);
+  const managed = Object.entries(managedSettings(site, server, NO_PASSWORDS))
+    .filter(([key]) => !isSecretKey(key) && !key.startsWith("console"));
+  return {
+    ...defaultsOf(site, server),
+    ...set && site.description.brokerSettings,
+    ...Object.fromEntries(managed),
+  };
+}
+
+function defaultsOf(site: Site, server: Server): Settings {
+  return {
+    // A cluster that takes over existing clients may need `permissive` for a while.
+    "tls.server.mode": "enforcing",
+    ...hasFailover(site.description) && failoverDefaults(site, server),
+  };
 }
 
 /** The description may override these. */
@@ -113,11 +121,17 @@ function shownFileOn(site: Site, host: string, ending: "pem" | "key"): string {
   return fileOn(site, host, `${site.description.certificates ? "own" : "server"}.${ending}`);
 }
 
-function securitySettings(site: Site, host: string, { admin, inner, innerUser }: Passwords): Settings {
+export function accountSettings({ admin, inner, innerUser }: Omit<Passwords, "etcd">) {
   return {
-    bindAddress: bindAddressOf(site),
     initAuthenticationUser: JSON.stringify({ username: ADMIN, password: admin }),
     innerClientAuthenticationCredentials: JSON.stringify({ accessKey: innerUser, secretKey: inner }),
+  };
+}
+
+function securitySettings(site: Site, host: string, passwords: Passwords): Settings {
+  return {
+    bindAddress: bindAddressOf(site),
+    ...accountSettings(passwords),
     passwordKeyFile: fileOn(site, host, "password.key"),
     "tls.server.certPath": shownFileOn(site, host, "pem"),
     "tls.server.keyPath": shownFileOn(site, host, "key"),
@@ -235,21 +249,19 @@ function etcdSecurity(site: Site, host: string) {
   return { "client-transport-security": security, "peer-transport-security": security };
 }
 
-function etcdSettings(site: Site, host: string, scheme: "http" | "https"): Settings {
+function etcdSettings(site: Site, host: string) {
   const { name, nameServers, ports } = site.description;
   const memberName = (index: number) => `etcd-${index + 1}`;
-  const peers = nameServerAddresses(site, "etcdPeer").map((one, at) =>
-    `${memberName(at)}=${scheme}://${one}`
-  );
+  const peers = nameServerAddresses(site, "etcdPeer").map((one, at) => `${memberName(at)}=https://${one}`);
   // A cloud host's public address is on none of its interfaces. Go takes 0.0.0.0 for IPv6 too.
   const ip = bindAddressOf(site);
   return {
     "name": memberName(nameServers.indexOf(host)),
     "data-dir": posix.join(site.directories(host).data, "etcd"),
-    "listen-client-urls": `${scheme}://${addressOf(ip, site.port(host, ports.etcd))}`,
-    "advertise-client-urls": `${scheme}://${addressAt(site, host, ports.etcd)}`,
-    "listen-peer-urls": `${scheme}://${addressOf(ip, site.port(host, ports.etcdPeer))}`,
-    "initial-advertise-peer-urls": `${scheme}://${addressAt(site, host, ports.etcdPeer)}`,
+    "listen-client-urls": `https://${addressOf(ip, site.port(host, ports.etcd))}`,
+    "advertise-client-urls": `https://${addressAt(site, host, ports.etcd)}`,
+    "listen-peer-urls": `https://${addressOf(ip, site.port(host, ports.etcdPeer))}`,
+    "initial-advertise-peer-urls": `https://${addressAt(site, host, ports.etcdPeer)}`,
     "initial-cluster": peers.join(","),
     "initial-cluster-token": `rmq-${name}`,
     "enable-grpc-gateway": true,
@@ -258,5 +270,6 @@ function etcdSettings(site: Site, host: string, scheme: "http" | "https"): Setti
     "auto-compaction-retention": "24h",
     "logger": "zap",
     "log-level": "warn",
+    ...etcdSecurity(site, host),
   };
 }
