@@ -79,6 +79,7 @@ export function connect(
     isCleanStart,
     keepAliveSeconds,
     sessionExpirySeconds,
+    connectedMs: connection.connectedMs,
   };
   const { session, isResumed, needsConfirmation } = state.sessions.open(request, willRow);
   const receiveMaximum = Math.min(given.receiveMaximum, settings.mqttMaxInflight);
@@ -86,7 +87,6 @@ export function connect(
   const outbox = new Outbox(state, session, { ...options, quotas: state.quotas });
   session.outbox = outbox;
   session.client = connection;
-  session.connectedMs = connection.connectedMs;
   session.source = remote;
   for (const subscription of session.subscriptions.values()) {
     outbox.add(subscription);

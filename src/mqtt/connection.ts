@@ -284,7 +284,7 @@ export class MqttConnection implements InboxConnection {
   }
 
   async #findSession(packet: Frame): Promise<void> {
-    const { owners, tickets } = this.#host.state;
+    const { owners, provisionalSessions, tickets } = this.#host.state;
     const given = readConnect(packet, this.version);
     let owner: Peer | undefined;
     await owners.find(`session ${given.clientId}`, (found) => {
@@ -292,8 +292,12 @@ export class MqttConnection implements InboxConnection {
       // A master that was frozen finds the CONNECTs of clients that have given up, and may be elsewhere by now.
       if (this.#hasEnded && !this.#framer.hasMore) this.close();
       if (owner !== undefined || !this.isOpen || this.#isStopping) return;
-      if (found.awaited === undefined || given.isCleanStart) return this.#open(given);
-      this.#turnAway(`${found.awaited.name} may have its session, and is absent (mqttMasterWaitSeconds)`);
+      if (found.awaited !== undefined && !given.isCleanStart) {
+        const problem = `${found.awaited.name} may have its session, and is absent (mqttMasterWaitSeconds)`;
+        return this.#turnAway(problem);
+      }
+      this.#open(given);
+      if (!given.isCleanStart) provisionalSessions.begin(given.clientId, found.absent ?? []);
     });
     if (owner === undefined || !this.isOpen) return;
     const { remote: { host, port }, isSecure } = this;

@@ -6,6 +6,7 @@ import { eachSliced } from "../base/loop/slices.ts";
 import { TurnValue } from "../base/loop/turn_value.ts";
 import type { Broker } from "./broker_view.ts";
 import { OwnFilters } from "./cluster/filter_list.ts";
+import { ProvisionalSessions } from "./cluster/provisional_sessions.ts";
 import { SessionOwners } from "./cluster/session_owners.ts";
 import { Peers } from "./cluster/peers.ts";
 import { ShareMoves } from "./cluster/share_moves.ts";
@@ -75,6 +76,7 @@ export class State implements Broker {
   readonly restoration: Restoration;
   readonly peers: Peers;
   readonly owners: SessionOwners = new SessionOwners(this);
+  readonly provisionalSessions: ProvisionalSessions = new ProvisionalSessions(this);
   readonly shareMoves: ShareMoves = new ShareMoves(this);
   readonly willChecks: WillChecks = new WillChecks(this);
   readonly ownFilters: OwnFilters = new OwnFilters(this);

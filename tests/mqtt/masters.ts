@@ -2,6 +2,7 @@
 /** Several masters of one cluster that serve MQTT, on real sockets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { BrokerOptions } from "../../src/broker/broker.ts";
 import type { Operations } from "../../src/broker/operations.ts";
 import { mqttServers } from "../../src/cli/server/mqtt.ts";
 import type { Question, ReadQuestion } from "../../src/mqtt/cluster/questions.ts";
@@ -37,8 +38,13 @@ export function mastersTest(name: string, pairs: string[], run: (masters: Master
 }
 
 /** Starts a master, and calls `prepare` once its MQTT port is open, before it registers. */
-export async function startWith(master: Member, prepare: (operations: Operations) => unknown): Promise<void> {
+export async function startWith(
+  master: Member,
+  prepare: (operations: Operations) => unknown,
+  options: Partial<BrokerOptions> = {},
+): Promise<void> {
   await master.start({
+    ...options,
     servers: [
       (operations, dispatch) => mqttServers(operations.settings())[0](operations, dispatch),
       async (operations) => void await prepare(operations),
@@ -52,17 +58,22 @@ export type Interceptor = (
 ) => Promise<Command>;
 
 /** Starts a master whose questions to the others pass through `intercept`. */
-export function startIntercepted(master: Member, intercept: Interceptor): Promise<void> {
+export function startIntercepted(
+  master: Member,
+  intercept: Interceptor,
+  options?: Partial<BrokerOptions>,
+): Promise<void> {
   return startWith(master, ({ mqttMaster: { client } }) => {
     const send = client.request.bind(client);
     client.request = (address, request, timeoutMs) =>
       intercept(JSON.parse(String(request.body)), () => send(address, request, timeoutMs));
-  });
+  }, options);
 }
 
 export interface Network {
   /** Starts a master, whose questions `intercept` sees. */
   add(name: string, intercept?: Interceptor): Promise<Member>;
+  restart(master: Member, options?: Partial<BrokerOptions>): Promise<void>;
   /** No question or answer passes between this master and the others. Open relays are not cut. */
   isolate(master: Member): void;
   heal(): void;
@@ -90,6 +101,10 @@ export function networkTest(name: string, pairs: string[], run: (network: Networ
             (question, pass) => intercept(question, () => guarded(question, pass)),
           );
           return master;
+        },
+        async restart(master, options) {
+          await master.stop();
+          await startIntercepted(master, guarded, options);
         },
         isolate({ name }) {
           isolated = `broker-${name}`;

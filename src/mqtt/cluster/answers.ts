@@ -11,7 +11,7 @@ import { isEnforcing } from "../rights.ts";
 import type { State } from "../state.ts";
 import { mayRead } from "../permissions.ts";
 import { type BrokerRun, LogSource } from "./log_source.ts";
-import type { Question, QuestionHeader, ReadQuestion } from "./questions.ts";
+import { type Question, type QuestionHeader, type ReadQuestion, UNKNOWN_QUESTION } from "./questions.ts";
 import { RetainedPages } from "./retained_transfer.ts";
 
 /** The MQTT server of this master. */
@@ -95,12 +95,16 @@ export class PeerAnswers {
         return await state.owners.clientHashes();
       case "connected":
         return question.clientIds.map((clientId) => state?.sessions.table.get(clientId)?.connectedMs ?? null);
+      case "moved":
+        return question.clients.map((client) =>
+          state?.provisionalSessions.onMoved(client, question.from) ?? null
+        );
       case "retained":
         if (state === undefined) throw refused("this master has no MQTT port");
         if (!mayRead(state, undefined)) throw refused("the broker is not readable (brokerPermission)");
         return this.#retainedPages.pageFor(question.from, question.page, state.retained);
       default:
-        throw refused("unknown question");
+        throw refused(UNKNOWN_QUESTION);
     }
   }
 

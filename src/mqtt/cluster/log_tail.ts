@@ -2,13 +2,14 @@
 /** Watches the end of the log for all waiting masters. A record that none wants is read once, and wakes none. */
 import type { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
-import type { RecordFrame } from "../../protocol/message/record.ts";
+import { isBornAtStore, type RecordFrame } from "../../protocol/message/record.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import type { Broker } from "../broker_view.ts";
 import { LogWalker, type RecordVisitor } from "../delivery/log_walker.ts";
 import { storedTopicOf } from "../delivery/router.ts";
 import { isPlain, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
+import { CONNECTED_TIME_PROPERTY } from "../sessions/wills.ts";
 import { HashedTopic } from "./filter_list.ts";
 import type { LogMark } from "./questions.ts";
 
@@ -38,6 +39,11 @@ export class VisitedRecord {
   get isRetained(): boolean {
     this.#isRetained ??= this.properties.has(MqttProperty.RETAIN);
     return this.#isRetained;
+  }
+
+  /** See `WillChecks`. */
+  get isUnverifiedWill(): boolean {
+    return isBornAtStore(this.bytes, this.frame) && this.properties.has(CONNECTED_TIME_PROPERTY);
   }
 
   get mqttTopics(): HashedTopic[] {

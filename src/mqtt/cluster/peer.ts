@@ -64,8 +64,6 @@ export class Peer {
   isDown = false;
   /** Whether its host has refused the last connection, so that its process is not running. */
   hasStopped = false;
-  /** When the last read that it answered was sent; undefined before the first in this run. */
-  reachedMs: number | undefined;
   /** Set while its retained messages are fetched. Never rejects. */
   fetchingRetained: Promise<void> | undefined;
   /** Undefined until a name server lists it. */
@@ -188,7 +186,6 @@ export class Peer {
       fetchesRetained: true,
       filters,
     };
-    const askedMs = clock.nowMs();
     this.#filtersVersion = filters && ownFilters.version;
     const catchUps = [...this.#catchUps];
     this.#nextCatchUp = undefined;
@@ -207,7 +204,6 @@ export class Peer {
     this.#filtersVersion = undefined;
     this.#outdatedCount = 0;
     this.#knownFilters = answer.knownFilters;
-    this.reachedMs = askedMs;
     if (store.refusal !== undefined) {
       // The messages wait there, and the other master is not absent for that.
       this.#onPresent();

@@ -90,7 +90,7 @@ export type RankedKey = readonly [
   key: OwnedKey,
   rank: number,
   username: string | null,
-  /** Since 0.3.0. Null for a share, and for a session that has had no connection since the master started. */
+  /** Since 0.3.0. Null for a share, and where `Session.connectedMs` is unknown. */
   connectedMs?: number | null,
 ];
 
@@ -112,6 +112,13 @@ export interface StandInRequest {
   readonly qos: number;
 }
 
+/** A client with a provisional session on the asking master. */
+export interface MovedClient {
+  readonly clientId: string;
+  readonly username: string | undefined;
+  readonly connectedMs: number;
+}
+
 export interface Questions {
   find: { question: { keys: readonly OwnedKey[] }; answer: Ownership[] };
   /** The answer lists what the asking master must give up. The other gives up the rest that both have. */
@@ -124,6 +131,8 @@ export interface Questions {
   clients: { question: Record<never, never>; answer: string };
   /** Since 0.3.0. When each client last connected; null if that is unknown. */
   connected: { question: { clientIds: readonly string[] }; answer: (number | null)[] };
+  /** Since 0.3.0. For each client, the hashes of its older session's subscriptions in base64; null if it has none. */
+  moved: { question: { clients: readonly MovedClient[] }; answer: (string | null)[] };
   /** Since 0.3.0. Lists the retained messages and their removals. Pages are asked in order, from 0. */
   retained: { question: { page: number }; answer: { rows: RetainedRow[]; isLast: boolean } };
 }
@@ -131,6 +140,9 @@ export interface Questions {
 export type Question = {
   [Ask in keyof Questions]: QuestionHeader & { readonly ask: Ask } & Questions[Ask]["question"];
 }[keyof Questions];
+
+/** The remark with which every release refuses a later one's question. */
+export const UNKNOWN_QUESTION = "unknown question";
 
 /** The largest record or retained message in an answer, which must fit a frame with a few smaller ones. */
 export const MAX_RECORD_BYTES = MAX_FRAME_BYTES - (1 << 20);

@@ -61,12 +61,17 @@ export class ReadBatch {
   };
 
   wants(record: VisitedRecord): boolean {
-    const { topic, frame: { physicalOffset, storeTimestampMs, propertiesBytes } } = record;
+    const { topic, frame: { propertiesBytes } } = record;
     // Of the journal's records, only the announced ones have a property.
     if (topic === STATE_TOPIC) return propertiesBytes > 0;
-    return record.isMessage && !this.#ignored.has(topic) && this.#passesFilters(record) &&
-      !isDeleted(this.#broker, topic, physicalOffset) &&
-      !this.#broker.store.retention.hides({ topic, storeTimestampMs });
+    if (!record.isMessage) return false;
+    const isWanted = !this.#ignored.has(topic) && this.#passesFilters(record) || record.isUnverifiedWill;
+    return isWanted && !this.#isGone(record);
+  }
+
+  #isGone({ topic, frame: { physicalOffset, storeTimestampMs } }: VisitedRecord): boolean {
+    return isDeleted(this.#broker, topic, physicalOffset) ||
+      this.#broker.store.retention.hides({ topic, storeTimestampMs });
   }
 
   #passesFilters(record: VisitedRecord): boolean {

@@ -16,6 +16,7 @@ import { MqttError } from "../wire/reasons.ts";
 import { isStandIn } from "./membership.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
+import type { ProvisionalSessions } from "./provisional_sessions.ts";
 import type { OwnedKey, Ownership, RankedKey } from "./questions.ts";
 import type { ShareMoves } from "./share_moves.ts";
 
@@ -31,13 +32,16 @@ export interface SessionOwnersContext extends Pick<Broker, "settings" | "clock">
   readonly restoration: Restoration;
   readonly shares: ReadonlyMap<string, Share>;
   readonly shareMoves: ShareMoves;
+  readonly provisionalSessions: ProvisionalSessions;
 }
 
-/** Neither field is set if the session or share is here, or may be created here. */
+/** Neither `owner` nor `awaited` is set if the session or share is here, or may be created here. */
 export interface SearchResult {
   /** The master that has it, or is about to create it. */
   readonly owner?: Peer | undefined;
-  /** An absent master that may have it. */
+  /** The absent masters that may have it. */
+  readonly absent?: readonly Peer[];
+  /** One of those that is still waited for. */
   readonly awaited?: Peer | undefined;
 }
 
@@ -77,11 +81,10 @@ export class SessionOwners {
         if (ownerships.includes("has")) return use({ owner: asked[ownerships.indexOf("has")] });
         const owner = asked[ownerships.indexOf("seeks")];
         if (owner === undefined && search.isContested) continue;
-        const awaited = asked.find((peer, index) =>
-          ownerships[index] === undefined && this.isAwaited(peer) &&
-          (key.startsWith("share") || peer.clients.mayHave(nameOf(key)))
+        const absent = asked.filter((peer, index) =>
+          ownerships[index] === undefined && (key.startsWith("share") || peer.clients.mayHave(nameOf(key)))
         );
-        return use({ owner, awaited });
+        return use({ owner, absent, awaited: absent.find((peer) => this.isAwaited(peer)) });
       }
     } finally {
       searches.delete(search);
@@ -136,29 +139,45 @@ export class SessionOwners {
   /** Gives up the keys that another master keeps. Never rejects. @returns the masters that have not answered */
   async compareWithAll(keys: readonly OwnedKey[]): Promise<Peer[]> {
     const asked = this.#context.peers.all.filter(({ mayHavePort }) => mayHavePort);
-    const held = keys.map((key) => this.#rankedKeyOf(key)).filter((one) => one !== undefined);
     const answers = await Promise.all(asked.map(async (peer) => {
-      const lostKeys = await peer.askIfPresent("compare", { held });
+      const settling = peer.isDown ? undefined : this.#settleProvisional(peer, keys);
+      if (settling && !await settling.then(() => true, () => false)) return undefined;
+      const lostKeys = await peer.askIfPresent("compare", { held: this.#heldAmong(keys) });
       for (const key of lostKeys ?? []) this.#giveUp(key, peer.name);
       return lostKeys;
     }));
     return asked.filter((_, index) => answers[index] === undefined);
   }
 
-  async #compareWith(peer: Peer, keys: Iterator<OwnedKey>): Promise<void> {
+  async #compareWith(peer: Peer, allKeys: Iterator<OwnedKey>): Promise<void> {
     for (;;) {
-      const held: RankedKey[] = [];
-      for (let next = keys.next(); !next.done; next = keys.next()) {
-        const one = this.#rankedKeyOf(next.value);
-        if (one !== undefined && held.push(one) === HELD_PER_QUESTION) break;
+      const keys: OwnedKey[] = [];
+      for (let next = allKeys.next(); !next.done; next = allKeys.next()) {
+        if (keys.push(next.value) === HELD_PER_QUESTION) break;
       }
-      if (held.length === 0) return;
-      for (const key of await peer.ask("compare", { held })) this.#giveUp(key, peer.name);
+      if (keys.length === 0) return;
+      await this.#settleProvisional(peer, keys);
+      for (const key of await peer.ask("compare", { held: this.#heldAmong(keys) })) {
+        this.#giveUp(key, peer.name);
+      }
     }
   }
 
+  #heldAmong(keys: readonly OwnedKey[]): RankedKey[] {
+    return keys.map((key) => this.#rankedKeyOf(key)).filter((one) => one !== undefined);
+  }
+
+  #settleProvisional(peer: Peer, keys: readonly OwnedKey[]): Promise<void> | undefined {
+    const sessions = keys.filter((key) => key.startsWith("session")).map((key) =>
+      this.#sessionOf(nameOf(key))
+    );
+    return this.#context.provisionalSessions.settle(peer, sessions.filter((one) => one !== undefined));
+  }
+
   /** @returns what the other master must give up */
-  compare(others: readonly RankedKey[], master: string): OwnedKey[] {
+  async compare(others: readonly RankedKey[], master: string): Promise<OwnedKey[]> {
+    const peer = this.#context.peers.named(master);
+    if (peer !== undefined) await this.#settleProvisional(peer, others.map(([key]) => key));
     return others.filter(([key, otherRank, otherUser, otherConnectedMs]) => {
       const [, rank, user, connectedMs] = this.#rankedKeyOf(key) ?? [];
       // No user ends the session of another.

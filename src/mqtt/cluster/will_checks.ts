@@ -3,17 +3,25 @@
  * Keeps the will of an abandoned connection from marking a client offline that has moved to another master, as clients
  * do while theirs is frozen or cut off. A will is published only after the other masters have been asked for a later
  * session. If one stays silent, the will is published as unverified, and each master checks it when it copies it.
+ * Its own master's subscribers and RocketMQ's consumers have got it by then, so a client that it wrongs is disconnected,
+ * and announces itself again.
  */
 import { Buffer } from "node:buffer";
+import { getLogger } from "@logtape/logtape";
+import { printable } from "../../base/text/printable.ts";
 import { PropertyText } from "../../protocol/message/properties.ts";
+import { isBornAtStore } from "../../protocol/message/record.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { mapRecords, requireFrame } from "../../protocol/message/records.ts";
 import type { Broker } from "../broker_view.ts";
 import type { WillRow } from "../sessions/changes.ts";
 import type { Session } from "../sessions/session.ts";
 import { CONNECTED_TIME_PROPERTY, type WillTiming } from "../sessions/wills.ts";
+import { MqttError } from "../wire/reasons.ts";
 import type { Peer } from "./peer.ts";
 import type { OwnedKey } from "./questions.ts";
+
+const logger = getLogger(["rmq", "mqtt"]);
 
 const WILLS_PER_QUESTION = 1000;
 
@@ -36,6 +44,14 @@ interface DueWill {
   readonly will: WillRow;
   /** When its check began, by the monotonic clock. */
   readonly addedMs: number;
+}
+
+interface UnverifiedWill {
+  readonly offset: number;
+  readonly storedMs: number;
+  readonly clientId: string;
+  /** When the connection began whose will it is. */
+  readonly connectedMs: number;
 }
 
 export class WillChecks {
@@ -100,7 +116,6 @@ export class WillChecks {
       `session ${session.clientId}`
     );
     const silent = (await owners.compareWithAll(keys)).filter(({ hasPort }) => hasPort);
-    const asOfMs = Math.min(askedMs, ...silent.map(({ reachedMs = subscribedSinceMs }) => reachedMs));
     for (const due of batch) {
       const { session } = due;
       if (this.#isStopped || this.#due.get(session) !== due || this.#mustWait(due, silent)) continue;
@@ -108,6 +123,7 @@ export class WillChecks {
       const unverifiedConnectedMs = silent.length === 0
         ? undefined
         : session.connectedMs ?? subscribedSinceMs;
+      const asOfMs = unverifiedConnectedMs ?? askedMs;
       if (this.#isCurrent(due)) sessions.onWillChecked(session, { asOfMs, unverifiedConnectedMs });
     }
   }
@@ -121,6 +137,7 @@ export class WillChecks {
     const { peers, sessions } = this.#context;
     const wills = unverifiedWillsIn(records);
     if (wills.length === 0) return new Set();
+    for (const will of wills) this.#disconnectIfWronged(will, origin);
     const clientIds = wills.map(({ clientId }) => clientId);
     const others = peers.all.filter((peer) => peer !== origin && peer.mayHavePort && !peer.isDown);
     const answers = await Promise.all(
@@ -132,19 +149,33 @@ export class WillChecks {
     );
     return new Set(outdated.map(({ offset }) => offset));
   }
+
+  /** As at a stop of the broker, the client gets time to return before its own will is published. */
+  #disconnectIfWronged({ clientId, connectedMs, storedMs }: UnverifiedWill, origin: Peer): void {
+    const client = this.#context.sessions.table.get(clientId)?.client;
+    if (client === undefined || client.connectedMs <= connectedMs || client.connectedMs > storedMs) return;
+    logger.info("MQTT client {clientId} must connect again: {master} has published its former will", {
+      clientId: printable(clientId),
+      master: origin.name,
+    });
+    client.close(new MqttError("shutting_down", `${origin.name} has published its former will`));
+  }
 }
 
-function unverifiedWillsIn(records: Uint8Array) {
-  const wills: { offset: number; clientId: string; connectedMs: number }[] = [];
+function unverifiedWillsIn(records: Uint8Array): UnverifiedWill[] {
+  const wills: UnverifiedWill[] = [];
   if (!Buffer.from(records.buffer, records.byteOffset, records.length).includes(CONNECTED_TIME_PROPERTY)) {
     return wills;
   }
   mapRecords([records], (bytes, at) => {
-    const { physicalOffset: offset, propertiesAt, propertiesBytes } = requireFrame(bytes, at);
+    const frame = requireFrame(bytes, at);
+    // A producer can set the properties too.
+    if (!isBornAtStore(bytes, frame)) return;
+    const { physicalOffset: offset, storeTimestampMs: storedMs, propertiesAt, propertiesBytes } = frame;
     const properties = new PropertyText(bytes.toString("utf8", propertiesAt, propertiesAt + propertiesBytes));
     const clientId = properties.get(MqttProperty.CLIENT_ID);
     const connectedMs = Number(properties.get(CONNECTED_TIME_PROPERTY));
-    if (clientId !== undefined && connectedMs > 0) wills.push({ offset, clientId, connectedMs });
+    if (clientId !== undefined && connectedMs > 0) wills.push({ offset, storedMs, clientId, connectedMs });
   });
   return wills;
 }

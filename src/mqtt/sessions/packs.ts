@@ -16,10 +16,10 @@ const logger = getLogger(["rmq", "mqtt"]);
 
 /** Whether a restore can leave the row alone at first. */
 export function isPackable(
-  { expirySeconds, received, sending, memberships, subscriptions }: SessionRow,
+  { expirySeconds, received, sending, memberships, absentOwners, subscriptions }: SessionRow,
 ): boolean {
   return expirySeconds > 0 && received === undefined && sending === undefined && memberships === undefined &&
-    !subscriptions.some(([filter]) => filter.startsWith("$share/"));
+    absentOwners === undefined && !subscriptions.some(([filter]) => filter.startsWith("$share/"));
 }
 
 export class PackWriter {
@@ -31,6 +31,7 @@ export class PackWriter {
   add(row: SessionRow): void {
     const { clientId, expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will } = row;
     const values = [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will];
+    if (row.connectedMs !== undefined) values.push(row.connectedMs);
     const line = JSON.stringify(values);
     for (const [, position] of subscriptions) this.#firstPosition = Math.min(this.#firstPosition, position);
     this.#clientIds.push(clientId);
@@ -49,7 +50,8 @@ export class PackWriter {
 
 /** @param line of a pack */
 export function unpack(clientId: string, line: string): SessionRow {
-  const [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will] = JSON.parse(line);
+  const [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will, connectedMs] = JSON
+    .parse(line);
   return {
     clientId,
     username: username ?? undefined,
@@ -57,6 +59,7 @@ export function unpack(clientId: string, line: string): SessionRow {
     keepAliveSeconds,
     offlineSinceMs: offlineSinceMs ?? undefined,
     will: will ?? undefined,
+    connectedMs,
     subscriptions,
   };
 }

@@ -28,7 +28,7 @@ export class Session implements Subscriber, SessionDeliveries {
   username: string | undefined = undefined;
   expirySeconds = 0;
   keepAliveSeconds = 0;
-  /** When its last connection began; undefined if it has had none since the broker started. */
+  /** When its last connection began; undefined after a restart, unless its row has it. */
   connectedMs: number | undefined = undefined;
   /** Undefined while it is connected. */
   offlineSinceMs: number | undefined = undefined;
@@ -38,6 +38,8 @@ export class Session implements Subscriber, SessionDeliveries {
   source: HostAddress | undefined = undefined;
   /** The broker, not the client, has ended its last connection. */
   wasInterrupted = false;
+  /** Set while it is provisional: the masters that may have an older session of the client. */
+  absentOwners: readonly string[] | undefined = undefined;
   /** Whether the journal has a row of it. */
   isStored = false;
   /** The subscriptions, by the filter as the client wrote it. */
@@ -85,6 +87,8 @@ export class Session implements Subscriber, SessionDeliveries {
       keepAliveSeconds,
       offlineSinceMs: countsAsConnected ? undefined : this.offlineSinceMs,
       will,
+      connectedMs: will !== undefined || this.absentOwners !== undefined ? this.connectedMs : undefined,
+      absentOwners: this.absentOwners,
       subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
       received: isKept && received !== undefined ? [...received] : undefined,
       sending: isKept && this.inFlight !== undefined ? sendingRows(this.inFlight) : undefined,

@@ -48,10 +48,11 @@ export interface SessionsContext
   readonly willChecks: { defers(session: Session, will: WillRow): boolean };
 }
 
-export type SessionRequest = Pick<
-  Connect,
-  "clientId" | "username" | "isCleanStart" | "keepAliveSeconds" | "sessionExpirySeconds"
->;
+export interface SessionRequest
+  extends
+    Pick<Connect, "clientId" | "username" | "isCleanStart" | "keepAliveSeconds" | "sessionExpirySeconds"> {
+  readonly connectedMs?: number;
+}
 
 export interface OpenedSession {
   readonly session: Session;
@@ -91,6 +92,7 @@ export class Sessions {
     session.username = username;
     this.#hold(session, 1);
     session.keepAliveSeconds = connect.keepAliveSeconds;
+    session.connectedMs = connect.connectedMs;
     session.offlineSinceMs = undefined;
     session.wasInterrupted = false;
     session.will = will;
@@ -165,6 +167,25 @@ export class Sessions {
     this.#context.counts.keptSessions += change;
     this.#context.quotas.hold(session.username, "sessions", change);
     session.expirySeconds = seconds;
+  }
+
+  setAbsentOwners(session: Session, masters: readonly string[]): void {
+    session.absentOwners = masters.length === 0 ? undefined : masters;
+    this.#save(session);
+  }
+
+  /**
+   * The client is on another master, and may come back. Drops its will and the connection that it has left behind,
+   * and lets the expiry begin anew. @returns false if the session has expired
+   */
+  awaitReturn(session: Session): boolean {
+    const nowMs = this.#context.clock.nowMs();
+    if (session.expiresAtMs <= nowMs) return false;
+    session.will = undefined;
+    session.client?.close(new MqttError("session_taken_over", "the client has connected to another master"));
+    this.#goOffline(session, nowMs);
+    this.#save(session);
+    return true;
   }
 
   /** Takes a session offline. @param isInterrupted treats it as a restart would: the client has time to return */
@@ -352,6 +373,8 @@ export class Sessions {
     session.username = row.username;
     session.keepAliveSeconds = row.keepAliveSeconds;
     session.will = row.will;
+    session.connectedMs = row.connectedMs;
+    session.absentOwners = row.absentOwners;
     session.received = row.received?.length ? new Map(row.received) : undefined;
     session.isStored = true;
     session.wasInterrupted = row.offlineSinceMs === undefined;

@@ -2,14 +2,19 @@
 /** Turns wills into stored rows, and those into messages. */
 import { Buffer } from "node:buffer";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
-import { propertyItem, PropertyText } from "../../protocol/message/properties.ts";
+import {
+  appendProperty,
+  propertyItem,
+  PropertyText,
+  removeProperty,
+} from "../../protocol/message/properties.ts";
 import { MqttProperty } from "../../protocol/message/reserved_properties.ts";
 import { hostAddress } from "../../remoting/host_address.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import type { TopicPlacement } from "../messages/placement.ts";
 import { asMqttError, type Draft, retainedRowOf, storeDraft } from "../messages/publisher.ts";
-import type { Retained } from "../messages/retained.ts";
+import type { Retained, RetainedRow } from "../messages/retained.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import { PreauthenticatedRights } from "../rights.ts";
 import { MqttError } from "../wire/reasons.ts";
@@ -55,6 +60,24 @@ function draftOfWill(context: WillContext, session: Session, will: WillRow): Dra
   return context.placement.place(named, rights);
 }
 
+/** A message's expiry counts from its time, so a will that is dated back gets a longer one. */
+function retainedWill(
+  context: WillContext,
+  draft: Draft,
+  user: string | undefined,
+  asOfMs?: number,
+): RetainedRow {
+  const { EXPIRY_SECONDS } = MqttProperty;
+  let { properties } = draft;
+  const expirySeconds = new PropertyText(properties).get(EXPIRY_SECONDS);
+  if (expirySeconds !== undefined) {
+    const backMs = context.clock.nowMs() - context.retained.nextTimeMs(draft.topic, asOfMs);
+    const seconds = Number(expirySeconds) + Math.max(0, Math.round(backMs / 1000));
+    properties = appendProperty(removeProperty(properties, EXPIRY_SECONDS), EXPIRY_SECONDS, String(seconds));
+  }
+  return retainedRowOf(context, { ...draft, properties }, user, asOfMs);
+}
+
 /** @returns false if the store can't take it now */
 export function publishWill(
   context: WillContext,
@@ -72,10 +95,7 @@ export function publishWill(
     counts.refuse(`the will of ${clientId} is not published`, error);
     return true;
   }
-  // The expiry of a message counts from its time.
-  const expires = new PropertyText(will.properties).has(MqttProperty.EXPIRY_SECONDS);
-  const publishedMs = expires ? undefined : timing?.asOfMs;
-  const row = will.retain ? retainedRowOf(context, draft, session.username, publishedMs) : undefined;
+  const row = will.retain ? retainedWill(context, draft, session.username, timing?.asOfMs) : undefined;
   if (timing?.unverifiedConnectedMs !== undefined) {
     draft.properties += propertyItem(CONNECTED_TIME_PROPERTY, timing.unverifiedConnectedMs);
   }

@@ -371,3 +371,16 @@ function readHost(source: Buffer, at: number, ipBytes: number): { ip: Uint8Array
   }
   return { ip: recentIps[slot], port };
 }
+
+/** Whether the broker has sent the message to itself: no client connects from the broker's own address and port. */
+export function isBornAtStore(bytes: Buffer, { sysFlag, bodyAt }: RecordFrame): boolean {
+  const isV6 = (sysFlag & SysFlag.STORE_HOST_V6) !== 0;
+  if (isV6 !== ((sysFlag & SysFlag.BORN_HOST_V6) !== 0)) return false;
+  const hostBytes = isV6 ? 20 : 8;
+  const storeHostEnd = bodyAt - 16;
+  const bornHostEnd = storeHostEnd - hostBytes - 8;
+  for (let back = 4; back <= hostBytes; back += 4) {
+    if (bytes.readInt32BE(storeHostEnd - back) !== bytes.readInt32BE(bornHostEnd - back)) return false;
+  }
+  return true;
+}

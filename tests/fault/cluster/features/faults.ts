@@ -112,6 +112,15 @@ export const FAULTS: Feature[] = [
     world.lasts(`the clock of ${name} is wrong by ${host.skewMs} ms`, random, () => host.skewMs = 0);
   }),
   {
+    name: "elections",
+    chance: 0.25,
+    needs: ["controlled sets"],
+    act(world, random) {
+      const command = `broker elect ${pick(random, world.servers.sets)} ${random.between(1, 2)}`;
+      world.operator.begin(() => world.operator.change(command));
+    },
+  },
+  {
     name: "slow network",
     chance: 0.15,
     act(world, random) {

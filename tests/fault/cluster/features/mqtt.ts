@@ -73,6 +73,14 @@ const publishers: Feature = {
   },
 };
 
+/** Faults then outlast the wait, so that clients begin second sessions and wills are published unverified. */
+const impatientMasters: Feature = {
+  name: "impatient masters",
+  chance: 0.25,
+  needs: ["mqtt"],
+  keys: ["mqttMasterWaitSeconds=1"],
+};
+
 /**
  * A kept subscription is owed everything from its first SUBACK on. A clean one is a new reader with each connection,
  * and is owed nothing once that has ended. What one member of a share gets counts for all.
@@ -87,6 +95,8 @@ function subscribers(name: string, { isKept, isShared }: { isKept: boolean; isSh
     async setUp(world, random) {
       const { model } = world;
       const readers = new Set<string>();
+      // A second session gets new messages before the first one delivers its backlog.
+      const isOrdered = !isShared && !(isKept && world.has(impatientMasters.name));
       const start = (clientId: string) => {
         let reader = prefix;
         return new MqttClient(world, clientId, {
@@ -94,7 +104,7 @@ function subscribers(name: string, { isKept, isShared }: { isKept: boolean; isSh
           filter,
           onReady({ connectionCount }) {
             if (!isKept) reader = `${clientId} in its connection ${connectionCount}`;
-            if (!readers.has(reader)) model.subscribed(reader, { topic: TOPIC, isOrdered: !isShared });
+            if (!readers.has(reader)) model.subscribed(reader, { topic: TOPIC, isOrdered });
             readers.add(reader);
           },
           onEnd() {
@@ -215,6 +225,7 @@ const wills: Feature = {
 
 export const MQTT: Feature[] = [
   publishers,
+  impatientMasters,
   subscribers("kept session", { isKept: true, isShared: false }),
   subscribers("clean session", { isKept: false, isShared: false }),
   subscribers("kept share", { isKept: true, isShared: true }),
