@@ -10,7 +10,7 @@
 import { getLogger } from "@logtape/logtape";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers";
-import { runUrgentTasks } from "../base/loop/urgent_tasks.ts";
+import { urgentTasks } from "../base/loop/urgent_tasks.ts";
 import { type BufferOwner, BufferUsage, clientBuffers } from "../base/memory/client_buffers.ts";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
@@ -346,7 +346,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
 
   /** Serves bytes from the socket, including those that were read before this connection took it over. */
   receive(chunk: Uint8Array): void {
-    runUrgentTasks();
+    urgentTasks.run();
     garbage.onTraffic(chunk.length);
     if (this.#closed || this.#isDropped) return;
     this.#isActive = true;
@@ -566,7 +566,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   }
 
   readonly #resume = (): void => {
-    runUrgentTasks();
+    urgentTasks.run();
     this.#isResumePending = false;
     if (this.#closed || !this.#isPaused || !this.#hasRoom()) return;
     this.#serveWaiting();

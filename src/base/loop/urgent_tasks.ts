@@ -4,16 +4,18 @@ import type { Timer } from "./clock.ts";
 
 let tasks: readonly (() => void)[] = [];
 
-/** Calls `task` before each time slice of a connection. It must be cheap and must not throw. */
-export function addUrgentTask(task: () => void): Timer {
-  tasks = [...tasks, task];
-  return {
-    cancel: () => {
-      tasks = tasks.filter((other) => other !== task);
-    },
-  };
-}
+export const urgentTasks = {
+  /** Calls `task` before each time slice of a connection. It must be cheap and must not throw. */
+  add(task: () => void): Timer {
+    tasks = [...tasks, task];
+    return {
+      cancel: () => {
+        tasks = tasks.filter((other) => other !== task);
+      },
+    };
+  },
 
-export function runUrgentTasks(): void {
-  for (let index = 0; index < tasks.length; index++) tasks[index]();
-}
+  run(): void {
+    for (let index = 0; index < tasks.length; index++) tasks[index]();
+  },
+};

@@ -4,7 +4,7 @@
  * so heartbeats have a client of their own: a request that times out closes its connection.
  */
 import { getLogger } from "@logtape/logtape";
-import { addUrgentTask } from "../../../base/loop/urgent_tasks.ts";
+import { urgentTasks } from "../../../base/loop/urgent_tasks.ts";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { sendNow } from "../../../base/loop/turn.ts";
 import { heartbeatRequest } from "../../../requests/controller_api.ts";
@@ -55,7 +55,7 @@ export class Heartbeats {
     if (this.#running !== undefined || this.#isStopped) return;
     const { clock } = this.#options;
     // With thousands of busy connections, one turn of the event loop can outlast the timeout.
-    const urgent = addUrgentTask(() => {
+    const urgent = urgentTasks.add(() => {
       if (clock.monotonicMs() >= this.#dueMs + this.#intervalMs / 2) this.#beat();
     });
     this.#running = { timer: clock.after(this.#intervalMs, this.#onTimer), urgent };

@@ -5,6 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Clock } from "../../../../src/base/loop/clock.ts";
 import { systemClock } from "../../../../src/base/loop/system_clock.ts";
+import { urgentTasks } from "../../../../src/base/loop/urgent_tasks.ts";
 import { DirectoryObjects } from "../../../../src/base/objects/directory.ts";
 import { type ByteRange, MissingObjectError } from "../../../../src/base/objects/object_store.ts";
 import { loadBacklogSetter } from "../../../../src/base/runtime/backlog.ts";
@@ -22,6 +23,7 @@ export async function prepareProduct(): Promise<void> {
   await loadBacklogSetter();
   // The system clock shares one timer among all its periodic tasks.
   systemClock.every = ((periodMs, callback) => running().every(periodMs, callback)) satisfies Clock["every"];
+  confineUrgentTasks();
   Object.assign(DirectoryObjects.prototype, objectsInMemory);
   for (const [name, member] of Object.entries(diskFiles)) {
     if (typeof member !== "function") continue;
@@ -29,6 +31,19 @@ export async function prepareProduct(): Promise<void> {
       Reflect.get(running().files!, name).apply(running().files, values);
     Reflect.set(diskFiles, name, onSimulatedDisk);
   }
+}
+
+/** Other processes would otherwise send the heartbeats of a member that is frozen or dead, even in a later run. */
+function confineUrgentTasks(): void {
+  const { add } = urgentTasks;
+  urgentTasks.add = (task) => {
+    const owner = running();
+    const timer = add(() => {
+      if (owner.isDead) timer.cancel();
+      else if (running() === owner) task();
+    });
+    return timer;
+  };
 }
 
 /** Loading takes real time, whereas the import of a loaded module ends within the turn. */
