@@ -39,6 +39,7 @@ export { GRPC_ADDRESS } from "./parts.ts";
 export type { PopResult } from "./pop/pop_message.ts";
 export type { EncodedSend } from "./send/fast/fast_operation.ts";
 export type { SendCall, SendResult } from "./send/send_message.ts";
+export { reasonOf } from "./stats/outcomes.ts";
 
 /** The store, for a server that follows the log and keeps its state there. */
 type FollowedLog = Pick<
@@ -97,6 +98,8 @@ interface BrokerView extends
   /** As `/readyz` answers. */
   isReady(): boolean;
   isSystemTopic(topic: string): boolean;
+  /** Counts a send that a protocol's own checks refuse. Operations and access control count theirs. */
+  onSendRefused(topic: string, user: string | undefined, cause: unknown): void;
   messageAt(physicalOffset: number): MessageRecord | undefined;
   /** @throws ResponseError SUBSCRIPTION_PARSE_FAILED if the broker can't filter by the expression */
   subscription(topic: string, expression: string, expressionType: string): SubscriptionData;
@@ -272,6 +275,7 @@ function viewOf(parts: BrokerParts): BrokerView {
     groupTable: parts.groups,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isSystemTopic: (topic) => parts.topics.isSystemTopic(topic),
+    onSendRefused: (topic, user, cause) => parts.statistics.onSendRefused(topic, user, cause),
     isReady: () => parts.health.obstacle === undefined,
     messageAt(physicalOffset) {
       const record = store.readMessage(physicalOffset);

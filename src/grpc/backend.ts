@@ -38,6 +38,7 @@ type Shared = Pick<
   | "subscription"
   | "heartbeat"
   | "fastSend"
+  | "onSendRefused"
 >;
 
 export interface Backend extends Shared {
@@ -56,7 +57,7 @@ export interface Backend extends Shared {
 
 export function brokerBackend(local: Operations, forwarder: Backend["forwarder"]): Backend {
   const { settings, clock, storeHost, grpc, acceptCounts, access, topics, groups, askBroker } = local;
-  const { isReady, subscription, heartbeat, fastSend, quotas } = local;
+  const { isReady, subscription, heartbeat, fastSend, onSendRefused, quotas } = local;
   const queues = localQueues(local);
   const route = (topic: string) => publishedRoute(local, topic);
   return {
@@ -73,6 +74,7 @@ export function brokerBackend(local: Operations, forwarder: Backend["forwarder"]
     subscription,
     heartbeat,
     fastSend,
+    onSendRefused,
     local,
     forwarder,
     routes: new TopicRoutes({ clock, route, askBroker }, ROUTE_POLICY),

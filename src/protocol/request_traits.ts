@@ -235,6 +235,7 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   UPDATE_QUOTA:                             ["json",      "handler",                "tables",  "nothing"],
   GET_BROKER_HEALTH:                        ["none",      "handler",                "nothing", "nothing"],
   FORGET_BROKER:                            ["none",      "handler",                "nothing", "nothing"],
+  REPORT_REFUSED_SENDS:                     ["none",      "handler",                "nothing", "nothing"],
   POP_MESSAGE:                              ["none",      "tryAnotherUnlessActing", "nothing", "nothing"],
   ACK_MESSAGE:                              ["none",      "tryAnotherUnlessActing", "nothing", "nothing"],
   PEEK_MESSAGE:                             ["none",      "handler",                "nothing", "nothing"],

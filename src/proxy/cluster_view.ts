@@ -7,6 +7,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { refused, ResponseError } from "../protocol/response_error.ts";
 import { readableQueueCount } from "../protocol/topic_rules.ts";
 import type { Catalog } from "./catalog.ts";
+import { RefusalReports } from "./refusal_reports.ts";
 import { remoteQueues, type Upstream } from "./remote_queues.ts";
 import { type OwnMaster, ProxySender } from "./sender.ts";
 
@@ -20,6 +21,7 @@ export type ClusterView = Pick<
   | "forwarder"
   | "subscription"
   | "fastSend"
+  | "onSendRefused"
   | "queuesOf"
   | "queuesFor"
 >;
@@ -32,7 +34,8 @@ export function clusterView(
   ownMaster: OwnMaster = () => undefined,
 ): ClusterView {
   const { client, catalog } = upstream;
-  const sender = new ProxySender(clock, client, catalog.topics, ownMaster, sendsBytes);
+  const reports = new RefusalReports(client, catalog.topics);
+  const sender = new ProxySender(clock, client, catalog.topics, ownMaster, sendsBytes, reports.add);
   const group = (name: string) => catalog.group(name);
   const queuesOf = (topic: string, brokerName: string): Queues =>
     ownMaster(brokerName)?.queuesOf(topic, brokerName) ?? remoteQueues(upstream, topic, brokerName);
@@ -49,6 +52,7 @@ export function clusterView(
         (result) => call.answer(result),
         (error) => call.fail(error),
       ),
+    onSendRefused: reports.add,
     queuesOf,
     queuesFor(topic, wanted) {
       const routed = catalog.topics.get(topic);

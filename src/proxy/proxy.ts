@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq proxy`: serves gRPC and remoting clients at one address, and forwards their calls to the cluster's brokers. */
+import { AccessControl } from "../access/control.ts";
 import { LentClient } from "../access/lending.ts";
 import { applyBudget } from "../base/memory/apply_budget.ts";
 import { systemClock as clock } from "../base/loop/system_clock.ts";
@@ -79,6 +80,7 @@ export async function startProxy(settings: ProxySettings, port: number | undefin
     },
   };
   dispatch.override(connectedHandlers(backend));
+  if (access instanceof AccessControl) access.refusals.onSendDenied = backend.onSendRefused;
   // Clients decide how much it reads, which must not delay the copy of the users.
   const lookupClient = new RemotingClient(asProxy);
   const remoting = settings.remotingPort && new RemotingPort({
@@ -90,6 +92,7 @@ export async function startProxy(settings: ProxySettings, port: number | undefin
     lookupClient,
     nameServers,
     acceptCounts: backend.acceptCounts,
+    onSendRefused: backend.onSendRefused,
   });
   let metrics: ShownMetrics | undefined;
   const close = async () => {

@@ -46,6 +46,8 @@ export class ProxySender {
   readonly #client: LentClient;
   readonly #topics: TopicRoutes;
   readonly #ownMaster: OwnMaster;
+  /** Called for the sends that fail without a broker's answer. */
+  readonly #onRefused: Backend["onSendRefused"];
   /** By topic: the pause of the sends that wait for a master. They go on in the order in which they joined it. */
   readonly #pauses = new Map<string, Promise<unknown>>();
   /** Until when a broker is avoided, by address. */
@@ -60,7 +62,9 @@ export class ProxySender {
     topics: TopicRoutes,
     ownMaster: OwnMaster,
     shareBytes: number,
+    onRefused: Backend["onSendRefused"],
   ) {
+    this.#onRefused = onRefused;
     this.#maxInFlightBytes = Math.min(shareBytes, MAX_IN_FLIGHT_BYTES);
     this.#ownMaster = ownMaster;
     this.#clock = clock;
@@ -71,10 +75,8 @@ export class ProxySender {
   /** @param send its topic is loaded and writable; its queue id counts over all masters */
   async send(send: SendRequest, body: Uint8Array, origin: Origin): Promise<SendResult> {
     if (this.#inFlightBytes >= this.#maxInFlightBytes) {
-      throw new ResponseError(
-        ResponseCode.SYSTEM_BUSY,
-        "too many bytes are in flight to brokers (maxMemoryBytes)",
-      );
+      const remark = "too many bytes are in flight to brokers (maxMemoryBytes)";
+      throw this.#counted(send, origin, new ResponseError(ResponseCode.SYSTEM_BUSY, remark));
     }
     const byteCount = body.length + send.properties.length + SEND_OVERHEAD_BYTES;
     const endMs = this.#clock.monotonicMs() + PATIENCE_MS;
@@ -83,7 +85,7 @@ export class ProxySender {
       // A message with a group must not overtake those that wait.
       if (send.queueId >= 0 && this.#pauses.has(send.topic)) await this.#pause(send.topic);
       for (;;) {
-        const { master, queueId } = this.#placeOf(send);
+        const { master, queueId } = this.#placeOf(send, origin);
         try {
           return await this.#sendTo(master, { ...send, queueId }, body, origin);
         } catch (error) {
@@ -91,7 +93,7 @@ export class ProxySender {
           if (!mayRepeat(send, error) || this.#clock.monotonicMs() >= endMs) {
             throw error instanceof ResponseError
               ? error
-              : refused(`${master.brokerName}: ${messageOf(error)}`);
+              : this.#counted(send, origin, refused(`${master.brokerName}: ${messageOf(error)}`));
           }
         }
         await this.#pause(send.topic);
@@ -101,6 +103,11 @@ export class ProxySender {
     } finally {
       this.#inFlightBytes -= byteCount;
     }
+  }
+
+  #counted({ topic }: SendRequest, { user }: Origin, error: ResponseError): ResponseError {
+    this.#onRefused(topic, user, error);
+    return error;
   }
 
   async #sendTo(
@@ -145,11 +152,13 @@ export class ProxySender {
     return pause;
   }
 
-  #placeOf({ topic, queueId }: SendRequest): { master: Master; queueId: number } {
+  #placeOf(send: SendRequest, origin: Origin): { master: Master; queueId: number } {
+    const { topic } = send;
+    let { queueId } = send;
     let masters = this.#topics.get(topic)?.masters.filter((master) => writableQueueCount(master) > 0) ?? [];
     // The route may have changed during a pause.
     if (queueId >= queueCountOf(masters) || masters.length === 0) {
-      throw refused(`the writable queues of ${topic} have changed`);
+      throw this.#counted(send, origin, refused(`the writable queues of ${topic} have changed`));
     }
     if (queueId < 0) {
       const healthy = masters.filter(({ address }) => !this.#isAvoided(address));

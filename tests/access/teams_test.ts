@@ -173,6 +173,22 @@ teamTest("a parent of lite topics shows a team only its own groups", async () =>
   }
 });
 
+teamTest("a team is warned before it deletes a lite topic that a hidden group is bound to", async () => {
+  await shop.ok("topic", "create", "orders-bound", "--type", "LITE");
+  await root.ok(
+    "group",
+    "create",
+    "hr-bound",
+    "--orderly",
+    "on",
+    "--attribute",
+    "lite.bind.topic=orders-bound",
+  );
+  const error = await shop.fails("topic", "delete", "orders-bound");
+  assert.match(error, /groups that you may not see/);
+  assert.doesNotMatch(error, FOREIGN);
+});
+
 teamTest("the console shows a team its own pages", async () => {
   const visitor = new Visitor(scene.url);
   await eventually(async () => (await visitor.logIn(credentialsOf("shop"))).status === 303);
@@ -227,6 +243,8 @@ teamTest("a missing right is reported as such", async () => {
     "message at salaries 0 0",
     "broker status",
     "broker config get",
+    "broker forget broker-a 1 --yes",
+    "broker elect broker-a 1",
   ];
   for (const line of lines) assert.match(await shop.fails(...line.split(" ")), /has no permission/, line);
   const application = await addUser("application", {

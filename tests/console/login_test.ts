@@ -7,10 +7,12 @@ import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
 import { test } from "node:test";
 import { Cluster } from "../../src/admin/cluster.ts";
-import { createUser, getUser, updateUser } from "../../src/admin/users.ts";
+import { createUser, getUser, putRules, updateUser } from "../../src/admin/users.ts";
 import { Gate } from "../../src/console/login/gate.ts";
 import { type Connect, Verifier } from "../../src/console/login/verify.ts";
+import { readersOf } from "../../src/console/observe/brokers.ts";
 import { Observer } from "../../src/console/observe/observer.ts";
+import { allow } from "../access/closed_broker.ts";
 import { Authority, opensslTest } from "../harness/certificates.ts";
 import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
@@ -208,3 +210,45 @@ test(
     ).finally(() => rmSync(home, { recursive: true }));
   },
 );
+
+test("a user sees the whole view only while every cluster has confirmed its right", PATIENT, () =>
+  withScene(
+    async ({ cluster, set }) => {
+      const other = await set.member("other", "brokerClusterName=Other", "brokerName=broker-z");
+      await other.start();
+      const connect: Connect = (credentials) =>
+        new Cluster({ nameServers: cluster.nameServers[0], timeoutMs: 30_000, credentials });
+      const [clock, observer] = [new ManualClock(), new Observer(connect(ROOT), 100)];
+      const gate = new Gate({ clock, connect, observer, hasAccount: true, isLocal: true });
+      const seesCluster = async (token: string) => (await gate.readerOf(token))!.seesCluster;
+      try {
+        for (const { address } of [set.master, other]) {
+          await createUser(cluster.at(address), { username: "ann", password: ANN.secretKey });
+        }
+        await putRules(cluster.at(set.master.address), {
+          username: "ann",
+          rules: [allow("Cluster:*", "Get")],
+        });
+        void observer.run();
+        await until(() => readersOf(observer.brokers).length === 2);
+        const earlier = await gate.logIn(ANN);
+        assert.equal(await seesCluster(earlier), false);
+        await other.stop();
+        await until(() => readersOf(observer.brokers).length === 1);
+        assert.equal(await seesCluster(await gate.logIn(ANN)), false);
+        await clock.advance(60_000);
+        assert.equal(await seesCluster(earlier), false);
+
+        await other.start();
+        await putRules(cluster.at(other.address), { username: "ann", rules: [allow("Cluster:*", "Get")] });
+        await until(() => readersOf(observer.brokers).length === 2);
+        await clock.advance(60_000);
+        assert.equal(await seesCluster(earlier), true);
+      } finally {
+        observer.stop();
+        gate.close();
+      }
+    },
+    WITH_USERS,
+    ROOT,
+  ));

@@ -15,8 +15,10 @@ import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { LATER } from "../../src/remoting/request.ts";
 import { newProxyId, producerHeartbeat } from "../../src/requests/heartbeats.ts";
 import { allow, CLOSED, send, signed, withBroker } from "../access/closed_broker.ts";
+import { message } from "../grpc/client.ts";
 import { testUnless } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
+import { freePort } from "../interop/ports.ts";
 import { assertAlert, promtoolMissing, scrape } from "./alerts.ts";
 import { doctor, fault, problems, visitConsole } from "./catalogue.ts";
 import { Site, type SiteBroker } from "./site.ts";
@@ -39,7 +41,12 @@ function keepDoing(site: Site, step: () => Promise<unknown>): void {
 }
 
 /** Sends straight to a broker, whatever the route says. */
-function keepSending(site: Site, { address }: SiteBroker, request = send("orders"), count = 1): void {
+function keepSending(
+  site: Site,
+  { address }: Pick<SiteBroker, "address">,
+  request = send("orders"),
+  count = 1,
+): void {
   const client = new RemotingClient();
   site.defer(() => client.close());
   keepDoing(
@@ -129,6 +136,25 @@ fault("a producer's messages are too large", refused("at most 1024"), async (sit
   await site.topic("orders");
   await isHealthy();
   keepSending(site, broker, send("orders", {}, new Uint8Array(2048)));
+});
+
+for (const port of ["the gRPC port", "a proxy"]) {
+  fault(`${port} refuses a producer's messages`, refused("has type FIFO"), async (site, isHealthy) => {
+    const broker = await site.broker("broker-a", IMPATIENT, ...GRPC);
+    await site.rmq.ok("topic", "create", "orders", "--type", "FIFO");
+    const client = port === "a proxy" ? await site.proxy() : site.grpc(broker);
+    await isHealthy();
+    keepDoing(site, () => client.code("sendMessage", { messages: [message("orders", "no group")] }));
+  });
+}
+
+fault("a proxy's remoting port refuses sends", refused("knows no broker"), async (site, isHealthy) => {
+  await site.broker("broker-a", IMPATIENT);
+  await site.topic("orders");
+  const port = await freePort();
+  await site.proxy(`remotingListenPort=${port}`);
+  await isHealthy();
+  keepSending(site, { address: `127.0.0.1:${port}` }, send("orders", { n: "retired", bname: "retired" }));
 });
 
 fault("a topic is read-only", {

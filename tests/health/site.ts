@@ -25,6 +25,7 @@ import { TestDisk } from "../harness/test_disk.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { eventually } from "../harness/until.ts";
 import { freeBrokerPort, freePort } from "../interop/ports.ts";
+import { openProxy } from "../proxy/open_proxy.ts";
 import type { Target } from "./alerts.ts";
 
 const AMQP_WORKER = new URL("../amqp/worker_main.ts", import.meta.url).href;
@@ -256,6 +257,12 @@ export class Site {
   async absentGroup(group: string, topic: string): Promise<void> {
     await this.rmq.ok("group", "create", group);
     await this.rmq.ok("offset", "reset", group, topic, "--to", "earliest", "--yes");
+  }
+
+  /** Starts `rmq proxy`. @returns a gRPC client of it */
+  async proxy(...pairs: string[]): Promise<TestClient> {
+    const cluster = { nameServer: { address: this.connection.nameServers } };
+    return (await openProxy({ cluster, defer: this.defer.bind(this) }, ...pairs)).connect();
   }
 
   grpc({ running }: SiteBroker): TestClient {

@@ -15,13 +15,20 @@ function duringElection(code: number = ResponseCode.SERVICE_NOT_AVAILABLE) {
   const master = { isBack: false, stored: [] as string[] };
   const masters = [{ brokerName: "a", address: "a", perm: 6, readQueueNums: 1, writeQueueNums: 1 }];
   const topics = { get: () => ({ masters }), load() {}, markStale() {} };
-  const sender = new ProxySender(clock, undefined, topics, () => ({
-    fastSend(_send, body, _version, call) {
-      if (!master.isBack) return call.fail(new ResponseError(code, "away"));
-      master.stored.push(body.toString());
-      call.answer({});
-    },
-  }), 8192);
+  const sender = new ProxySender(
+    clock,
+    undefined,
+    topics,
+    () => ({
+      fastSend(_send, body, _version, call) {
+        if (!master.isBack) return call.fail(new ResponseError(code, "away"));
+        master.stored.push(body.toString());
+        call.answer({});
+      },
+    }),
+    8192,
+    () => {},
+  );
   const request = plainSendRequest({ producerGroup: "t", topic: "t", queueId: 0, properties: "" });
   const send = (body: string, origin = { closed: false }) => sender.send(request, Buffer.from(body), origin);
   return { clock, master, send };

@@ -278,6 +278,7 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_BROKER_CONSUME_STATS: list,
     GET_BROKER_HA_STATUS: get,
     GET_BROKER_HEALTH: list,
+    REPORT_REFUSED_SENDS: () => [SUPER_USER],
     GET_BROKER_EPOCH_CACHE: get,
     GET_BROKER_CLUSTER_ACL_INFO: get,
     GET_TIMER_CHECK_POINT: get,

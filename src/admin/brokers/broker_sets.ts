@@ -12,6 +12,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { ControllerApi } from "../../requests/controller_api.ts";
 import { Controllers, type Requester } from "../../requests/controllers.ts";
 import { type AdminPeer, ask } from "../../requests/ask.ts";
+import { isDenial } from "../../requests/answer.ts";
 import { brokerConfig } from "../../requests/brokers.ts";
 import type { Cluster } from "../cluster.ts";
 import { byName } from "../names.ts";
@@ -27,6 +28,13 @@ const isOn = (config: ReadonlyMap<string, string>, key: string) =>
 
 /** The controllers in the name servers, or else those that brokers name. Servers that fail are left out. */
 export async function findControllers(cluster: Cluster): Promise<string[]> {
+  return (await searchControllers(cluster)).addresses;
+}
+
+/** Like `findControllers`. @returns also the refusal, if no broker has shown the user its configuration */
+export async function searchControllers(
+  cluster: Cluster,
+): Promise<{ addresses: string[]; denial?: unknown }> {
   const view = cluster.asking();
   const hosted = await view.eachNameServer(async (nameServer, address) => {
     const config = parseSettings(await nameServer.config());
@@ -34,12 +42,23 @@ export async function findControllers(cluster: Cluster): Promise<string[]> {
     return config.get("controllerAdvertisedAddress") ||
       address.replace(/\d+$/, config.get("controllerListenPort")!);
   }).then((answers) => answers.flatMap(([, address]) => address), () => []);
-  if (hosted.length > 0) return hosted;
-  const named = await inParallel(await view.readers().catch(() => []), async (broker) => {
-    const config = parseSettings(await brokerConfig(broker).catch(() => ""));
-    return isOn(config, "enableControllerMode") ? splitAddresses(config.get("controllerAddr") ?? "") : [];
-  });
-  return named.find((addresses) => addresses.length > 0) ?? [];
+  if (hosted.length > 0) return { addresses: hosted };
+  let denial: unknown;
+  const configs = await inParallel(
+    await view.readers().catch(() => []),
+    (broker) =>
+      brokerConfig(broker).then(parseSettings, (error) => {
+        if (isDenial(error)) denial = error;
+        return undefined;
+      }),
+  );
+  const shown = configs.filter((config) => config !== undefined);
+  const named = shown.filter((config) => isOn(config, "enableControllerMode"))
+    .map((config) => splitAddresses(config.get("controllerAddr") ?? ""));
+  return {
+    addresses: named.find(({ length }) => length > 0) ?? [],
+    denial: shown.length === 0 ? denial : undefined,
+  };
 }
 
 export function requesterOf(cluster: Cluster): Requester {

@@ -221,6 +221,12 @@ export class Clients {
     );
   }
 
+  /** A copy of the groups that a connection is in now. */
+  groupsOn({ id }: Connection): ConnectionGroups {
+    const groups = this.#connections.get(id);
+    return { producers: new Set(groups?.producers), consumers: new Set(groups?.consumers) };
+  }
+
   /** Undefined for a connection that is in no group. */
   clientIdOf({ id }: Connection): string | undefined {
     const { producers: [producer] = [], consumers: [consumer] = [] } = this.#connections.get(id) ?? {};
@@ -342,7 +348,7 @@ export class Clients {
   };
 }
 
-interface ConnectionGroups {
+export interface ConnectionGroups {
   readonly producers: Set<string>;
   readonly consumers: Set<string>;
 }

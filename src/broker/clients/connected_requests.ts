@@ -14,19 +14,20 @@ import {
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
+import type { Sight } from "../../protocol/sight.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Connected, disconnectSelected, listConnected } from "../../remoting/connected.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import { withoutCredentials } from "../../remoting/signature.ts";
 import type { BrokerContext } from "../context.ts";
-import type { Clients } from "./clients.ts";
+import type { Clients, ConnectionGroups } from "./clients.ts";
 
 const PROXY_TIMEOUT_MS = 1500;
 
 export interface ConnectedOptions
   extends Pick<BrokerContext, "clock" | "remotingPorts" | "grpc" | "protocols"> {
-  readonly clients: Pick<Clients, "clientIdOf">;
+  readonly clients: Pick<Clients, "clientIdOf" | "groupsOn">;
   readonly access: { readonly isEnabled: boolean };
 }
 
@@ -87,15 +88,23 @@ export function connectedProxies(
   return byId;
 }
 
+/** Whether a proxy has clients of a topic or group that the user may see. A gRPC producer's groups are its topics. */
+export function showsProxy(sight: Sight, groups: ConnectionGroups | undefined): boolean {
+  if (sight.isWhole || groups === undefined) return sight.isWhole;
+  return groups.producers.values().some(sight.showsTopic) || groups.consumers.values().some(sight.showsGroup);
+}
+
 async function withProxies(
   options: ConnectedOptions,
   request: Request,
   own: Promise<ClientList>,
   sampleMs: number,
 ): Promise<Response> {
-  const asked = [...connectedProxies(options)].map(([id, proxy]) =>
-    askProxy(id, proxy, request, sampleMs + PROXY_TIMEOUT_MS)
-  );
+  const asked = [...connectedProxies(options)].map(async ([id, proxy]) => {
+    const isShown = showsProxy(request.sight, options.clients.groupsOn(proxy));
+    const answer = await askProxy(id, proxy, request, sampleMs + PROXY_TIMEOUT_MS);
+    return isShown || answer?.total ? answer : undefined;
+  });
   const [list, proxies] = await Promise.all([own, Promise.all(asked)]);
   const body = encodeJson({ ...list, proxies: proxies.filter((one) => one !== undefined) });
   return { code: ResponseCode.SUCCESS, body };

@@ -13,7 +13,6 @@ import {
   type GroupSymptom,
   LATE_MESSAGES,
   MAX_DETAIL_LENGTH,
-  type SilentProxy,
   type SymptomKind,
   type TopicSymptom,
 } from "../../protocol/bodies/broker_health.ts";
@@ -38,7 +37,7 @@ import type { Statistics } from "../stats/statistics.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { type Backlog, backlogAt, joined } from "./backlogs.ts";
 import { keyOf, watchedGroups } from "./group_queues.ts";
-import type { ProxyWatch } from "./proxy_watch.ts";
+import type { ProxyWatch, WatchedProxy } from "./proxy_watch.ts";
 import { type Counts, failedPercent, Streak } from "./streak.ts";
 import type { TopicWatch } from "./topic_watch.ts";
 
@@ -75,7 +74,7 @@ export interface GroupScan {
   readonly backlogs: readonly Backlog[];
   readonly symptoms: readonly GroupSymptom[];
   readonly topicSymptoms: readonly TopicSymptom[];
-  readonly silentProxies: readonly SilentProxy[];
+  readonly silentProxies: readonly WatchedProxy[];
 }
 
 /** What a scan in progress has found. */

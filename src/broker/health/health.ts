@@ -6,6 +6,7 @@ import {
   CONCERN_OF,
   type GroupSymptom,
   type Obstacle,
+  refusedSendsRequest,
   type Silenced,
   SIMILAR_MS,
   type SymptomKind,
@@ -20,7 +21,7 @@ import type { Sight } from "../../protocol/sight.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
-import { connectedProxies } from "../clients/connected_requests.ts";
+import { connectedProxies, showsProxy } from "../clients/connected_requests.ts";
 import type { BrokerContext } from "../context.ts";
 import { JsonFile } from "../state/json_file.ts";
 import type { Diagnostics } from "../diagnostics/diagnostics.ts";
@@ -37,6 +38,8 @@ import { TopicWatch } from "./topic_watch.ts";
 
 /** For each kind, a response holds the symptoms with the most messages. */
 const MAX_SYMPTOMS_PER_KIND = 1000;
+
+const HIDDEN_REASON = "a user that you may not see lacks a right or exceeds a quota";
 
 /** Symptoms that differ between a group's topics only in count and age. */
 const OF_BACKLOGS: readonly SymptomKind[] = [
@@ -123,7 +126,12 @@ export class Health {
         statistics: parts.statistics,
         refusesAll: () => this.obstacle !== undefined || !isWritable(settings().brokerPermission),
       }),
-      proxyWatch: new ProxyWatch({ clock, settings, proxies: () => connectedProxies(parts) }),
+      proxyWatch: new ProxyWatch({
+        clock,
+        settings,
+        clients: parts.clients,
+        proxies: () => connectedProxies(parts),
+      }),
       retentionMs: (topic = "") =>
         parts.store.retention.rules.keptMsOf(topic) ?? this.retentionMs ?? Infinity,
     });
@@ -193,7 +201,12 @@ export class Health {
       code: ResponseCode.SUCCESS,
       body: encodeJson(await this.#report(sight)),
     });
-    return [[RequestCode.GET_BROKER_HEALTH, answer]];
+    const countRefusals = ({ fields }: Request) => {
+      const { topic, count, sender, reason } = refusedSendsRequest.decode(fields);
+      if (count > 0) this.#parts.statistics.onSendRefused(topic, sender, reason, count);
+      return { code: ResponseCode.SUCCESS };
+    };
+    return [[RequestCode.GET_BROKER_HEALTH, answer], [RequestCode.REPORT_REFUSED_SENDS, countRefusals]];
   }
 
   async #report(sight: Sight): Promise<Partial<BrokerHealth>> {
@@ -210,9 +223,10 @@ export class Health {
       topicSymptoms: this.topicSymptoms().filter(({ topic }) => sight.showsTopic(topic)).slice(
         0,
         MAX_SYMPTOMS_PER_KIND,
-      ),
+      ).map((one) => withShownSender(one, sight)),
       silenced: this.#silenced(sight).slice(0, MAX_SYMPTOMS_PER_KIND),
-      silentProxies: this.groups.latest.silentProxies,
+      silentProxies: this.groups.latest.silentProxies.filter(({ groups }) => showsProxy(sight, groups))
+        .map(({ host, ageMs }) => ({ host, ageMs })),
     };
     if (!sight.isWhole) return shown;
     return {
@@ -230,6 +244,14 @@ export class Health {
 /** Symptoms of MQTT sessions count those of all teams. */
 function isShown({ kind, group }: GroupSymptom, sight: Sight): boolean {
   return sight.isWhole || (!kind.startsWith("sessions") && sight.showsGroup(group));
+}
+
+/** The reasons that rights and quotas give name the user, its address or its limit. */
+function withShownSender(symptom: TopicSymptom, sight: Sight): TopicSymptom {
+  const { user, detail = "" } = symptom;
+  if (user === undefined || sight.showsUser(user)) return symptom;
+  const isPersonal = detail.includes(user) || /\buser\b/i.test(detail);
+  return { ...symptom, user: undefined, detail: isPersonal ? HIDDEN_REASON : detail };
 }
 
 /** Adds up a group's backlogs under the topic of the oldest, so that groups with many topics don't crowd others out. */

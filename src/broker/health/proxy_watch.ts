@@ -7,6 +7,7 @@ import { listClientsRequest } from "../../protocol/bodies/connected_clients.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Connection } from "../../remoting/connection.ts";
+import type { Clients, ConnectionGroups } from "../clients/clients.ts";
 
 /** By then, the proxy's clients have timed out. */
 const SILENT_MS = 15_000;
@@ -31,10 +32,17 @@ export interface ProxyWatchOptions {
   readonly settings: () => Pick<BrokerSettings, "groupStallMs">;
   /** By their ids. Brokers that forward gRPC calls are among them. */
   readonly proxies: () => ReadonlyMap<string, Connection>;
+  readonly clients: Pick<Clients, "groupsOn">;
+}
+
+export interface WatchedProxy extends SilentProxy {
+  /** The groups of its clients when it last answered. */
+  readonly groups: ConnectionGroups | undefined;
 }
 
 interface Asked {
   readonly connection: Connection;
+  groups?: ConnectionGroups | undefined;
   /** Since when a question has been open; undefined if the last one was answered. */
   waitsSinceMs: number | undefined;
   /** A broker does not support the question. Other findings report one that is frozen. */
@@ -50,16 +58,16 @@ export class ProxyWatch {
   }
 
   /** Asks every proxy, without waiting. @returns those that have left earlier questions unanswered for long */
-  look(): SilentProxy[] {
+  look(): WatchedProxy[] {
     const { clock, settings } = this.#options;
     const nowMs = clock.monotonicMs();
     const connected = this.#options.proxies();
-    const silent: SilentProxy[] = [];
-    for (const [id, { connection, waitsSinceMs = nowMs, isProxy }] of this.#asked) {
+    const silent: WatchedProxy[] = [];
+    for (const [id, { connection, groups, waitsSinceMs = nowMs, isProxy }] of this.#asked) {
       const ageMs = Math.round(nowMs - waitsSinceMs);
       const isSilent = isProxy && ageMs >= Math.min(SILENT_MS, settings().groupStallMs);
       if (!connected.has(id) && (!isSilent || ageMs > REMEMBERED_MS)) this.#asked.delete(id);
-      else if (isSilent) silent.push({ host: connection.remote.host, ageMs });
+      else if (isSilent) silent.push({ host: connection.remote.host, ageMs, groups });
     }
     for (const [id, connection] of connected) this.#ask(id, connection, nowMs);
     return silent;
@@ -67,7 +75,7 @@ export class ProxyWatch {
 
   #ask(id: string, connection: Connection, nowMs: number): void {
     const known = this.#asked.get(id);
-    const asked = known?.connection === connection
+    const asked: Asked = known?.connection === connection
       ? known
       : { connection, waitsSinceMs: undefined, isProxy: false };
     if (asked !== known) this.#forgetClosedOn(connection.remote.host);
@@ -75,6 +83,7 @@ export class ProxyWatch {
     asked.waitsSinceMs ??= nowMs;
     connection.request(QUESTION, SILENT_MS).then(({ code }) => {
       asked.waitsSinceMs = undefined;
+      asked.groups = this.#options.clients.groupsOn(connection);
       asked.isProxy = code === ResponseCode.SUCCESS;
     }, () => {
       // A proxy that stops closes its connection while a question may be open.

@@ -69,7 +69,7 @@ export class TopicWatch {
       totalCount: failing.failed + failing.succeeded,
       ageMs: failing.lastedMs,
       user: refusals.user?.slice(0, MAX_DETAIL_LENGTH),
-      detail: reasonOf(refusals).slice(0, MAX_DETAIL_LENGTH),
+      detail: reasonOf(refusals.cause).slice(0, MAX_DETAIL_LENGTH),
     };
   }
 

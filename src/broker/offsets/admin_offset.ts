@@ -24,7 +24,7 @@ import {
 } from "../../protocol/headers/admin_offset.ts";
 import { topicRequest } from "../../protocol/headers/admin_topic.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
-import { parseLiteQueue } from "../../protocol/lite.ts";
+import { boundTopicOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
@@ -149,8 +149,15 @@ class OffsetAdmin {
     const all = [...clients.groupsSubscribedTo(topic), ...offsets.groupsOf(topic).map(groupOfName)];
     const groupList = new Set(all.filter(request.sight.showsGroup));
     // Only in rmq: the topic's owner must know of other teams before it removes queues.
-    const hidesGroups = all.some((group) => !groupList.has(group)) || undefined;
+    const hidesGroups = !request.sight.isWhole &&
+        [...all, ...this.#groupsBoundTo(topic)].some((group) => !request.sight.showsGroup(group)) ||
+      undefined;
     return { code: ResponseCode.SUCCESS, body: encodeJson({ groupList, hidesGroups }) };
+  }
+
+  #groupsBoundTo(topic: string): string[] {
+    const { groups, groupNames } = this.#options;
+    return [...groupNames()].filter((group) => boundTopicOf(groups?.get(group)) === topic);
   }
 
   topicsOfGroup(request: Request): Response {

@@ -38,14 +38,20 @@ export class Outcomes {
   readonly throttlings = new Map<string, Throttling>();
 
   /** Only counts, because a flood of refusals must stay cheap. */
-  onSendRefused(topic: string, user: string | undefined, cause: unknown, storedCount: number): void {
+  onSendRefused(
+    topic: string,
+    user: string | undefined,
+    cause: unknown,
+    count: number,
+    storedCount: number,
+  ): void {
     const known = this.refusals.get(topic);
     if (known !== undefined) {
-      known.count++;
+      known.count += count;
       known.user = user;
       known.cause = cause;
     } else if (this.refusals.size < MAX_NAMES && topic.length <= MAX_NAME_LENGTH) {
-      this.refusals.set(topic, { count: 1, storedBefore: storedCount, user, cause });
+      this.refusals.set(topic, { count, storedBefore: storedCount, user, cause });
     }
   }
 
@@ -63,6 +69,6 @@ export class Outcomes {
   }
 }
 
-export function reasonOf({ cause }: Refusals): string {
+export function reasonOf(cause: unknown): string {
   return cause instanceof ResponseError ? cause.remark : messageOf(cause);
 }

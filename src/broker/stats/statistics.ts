@@ -99,8 +99,8 @@ export class Statistics {
   }
 
   /** A send was refused, by any rule and in any protocol. */
-  onSendRefused(topic: string, user: string | undefined, cause: unknown): void {
-    this.outcomes.onSendRefused(topic, user, cause, this.#topics.get(topic)?.times ?? 0);
+  onSendRefused(topic: string, user: string | undefined, cause: unknown, count = 1): void {
+    this.outcomes.onSendRefused(topic, user, cause, count, this.#topics.get(topic)?.times ?? 0);
   }
 
   /** A quota has delayed or refused a group's read. */

@@ -15,6 +15,7 @@ import { writableQueueCount } from "../../protocol/topic_rules.ts";
 import { CURRENT_VERSION } from "../../protocol/version.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
+import { usernameIn } from "../client_headers.ts";
 import { Code, MessageType } from "../generated/definition_pb.ts";
 import { SendMessageRequestSchema } from "../generated/service_pb.ts";
 import { CallConnection } from "./broker_call.ts";
@@ -101,12 +102,22 @@ export function sendMessage(context: Context, call: GrpcCall, bytes: Buffer): vo
     SendMessageRequestSchema,
     () => [...onSending({ topic, properties: "" }, MAY_CONSUME), ...decoded?.flatMap(onMqttTopics) ?? []],
   );
-  const creation = context.cluster.newTopics.creationOf(topic);
-  if (creation === undefined && fast?.send(call)) return;
-  const messages = decoded ?? decodeSendRequest(bytes);
-  const loading = creation ?? context.broker.load(topic);
-  const go = () => sendOrCreate(context, call, messages);
-  return loading ? loading.then(go) : go();
+  try {
+    const creation = context.cluster.newTopics.creationOf(topic);
+    if (creation === undefined && fast?.send(call)) return;
+    const messages = decoded ?? decodeSendRequest(bytes);
+    const loading = creation ?? context.broker.load(topic);
+    const go = () => sendOrCreate(context, call, messages);
+    return (loading ? loading.then(go) : go())?.catch((error) => refuse(context, call, topic, error));
+  } catch (error) {
+    refuse(context, call, topic, error);
+  }
+}
+
+/** Counts a refusal of this port's own checks. The backend counts what it refuses itself. */
+function refuse({ broker }: Context, call: GrpcCall, topic: string, error: unknown): never {
+  broker.onSendRefused(topic, broker.access.isEnabled ? usernameIn(call.head) : undefined, error);
+  throw error;
 }
 
 /** A new topic gets the type of its first message. */

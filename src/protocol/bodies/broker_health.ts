@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** GET_BROKER_HEALTH, only in rmq: what a send or a receive would meet at one broker. */
 import type { Concern } from "../expectations.ts";
+import { header, type HeaderOf, int, optional, text } from "../header.ts";
 import { type Json, parseJsonObject } from "../java_json.ts";
 import { DELIVERY, deliveryOf } from "../broadcast.ts";
 import { asArray, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
@@ -105,6 +106,10 @@ export interface TopicSymptom {
   readonly user?: string | undefined;
   readonly detail?: string | undefined;
 }
+
+/** REPORT_REFUSED_SENDS: how many sends a proxy has refused itself, with the user and the reason of the latest. */
+export const refusedSendsRequest = header({ topic: text, count: int, sender: optional(text), reason: text });
+export type RefusedSends = HeaderOf<typeof refusedSendsRequest>;
 
 /** A topic or group that has a symptom, which is silenced. */
 export interface Silenced {

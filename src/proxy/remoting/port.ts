@@ -10,6 +10,7 @@ import { listenProblem } from "../../base/net/listen_problem.ts";
 import { coalesced } from "../../base/loop/coalesced.ts";
 import type { AcceptCounts } from "../../base/tls/accept_counts.ts";
 import type { MeteredClients } from "../../broker/metrics/broker.ts";
+import type { Backend } from "../../grpc/backend.ts";
 import type { Routes } from "../../requests/routes.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { RemotingPortSettings } from "../../config/proxy_settings.ts";
@@ -44,6 +45,7 @@ export interface RemotingPortOptions extends RemotingPortSettings {
   readonly lookupClient: RemotingClient;
   readonly nameServers: Pick<Routes, "ask">;
   readonly acceptCounts: AcceptCounts;
+  readonly onSendRefused: Backend["onSendRefused"];
 }
 
 export class RemotingPort implements MeteredClients {
@@ -180,6 +182,8 @@ export class RemotingPort implements MeteredClients {
       endPending = this.#pending.add(request);
       request.respond(await relay(session, request, onHeld));
     } catch (error) {
+      const topic = sentTopicOf(request);
+      if (topic !== undefined) this.#options.onSendRefused(topic, request.user, error);
       if (error instanceof RelayError && misreadsErrors(request)) request.release();
       else request.respond(errorResponse(error, request));
     } finally {
@@ -197,6 +201,14 @@ export class RemotingPort implements MeteredClients {
     }
     return session;
   }
+}
+
+/** Undefined for a request that is no send. */
+function sentTopicOf({ code, fields }: Request): string | undefined {
+  if (code === RequestCode.SEND_MESSAGE) return fields?.topic;
+  return code === RequestCode.SEND_MESSAGE_V2 || code === RequestCode.SEND_BATCH_MESSAGE
+    ? fields?.b
+    : undefined;
 }
 
 /**

@@ -10,9 +10,9 @@ import {
   allSets,
   controllerApi,
   electMember,
-  findControllers,
   livingMaster,
   ownProblem,
+  searchControllers,
 } from "../../../admin/brokers/broker_sets.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { absentMembers, forgetBroker } from "../../../admin/missing_brokers.ts";
@@ -34,14 +34,21 @@ const controllerOption = {
 
 const brokerOperand = { name: "BROKER", kind: "broker" } as const;
 
+/** @throws the refusal, if the user may not learn whether there are any */
+async function controllersOf(cluster: Cluster, given: string | undefined): Promise<string[]> {
+  if (given !== undefined) return splitAddresses(given);
+  const { addresses, denial } = await searchControllers(cluster);
+  if (denial !== undefined) throw denial;
+  return addresses;
+}
+
 async function connect(cluster: Cluster, given: string | undefined): Promise<ControllerApi> {
-  const addresses = given === undefined ? await findControllers(cluster) : splitAddresses(given);
+  const addresses = await controllersOf(cluster, given);
   if (addresses.length > 0) return controllerApi(cluster, addresses);
   // Reports an unreachable name server, which is the likelier cause.
   await cluster.info();
   throw new Error(
-    "found no controller: no name server runs one and no registered broker names one, or this user may not " +
-      "read their configuration. Pass --controller HOST:PORT.",
+    "found no controller: no name server runs one and no registered broker names one. Pass --controller HOST:PORT.",
   );
 }
 
@@ -236,9 +243,7 @@ const forget = adminCommand({
   async run(context) {
     const { cluster, given, operands: [brokerName, ...idTexts], out } = context;
     const named = [...new Set(idTexts.map((text) => numberOption("ID", text, 0, { min: 0 })))];
-    const addresses = given.controller === undefined
-      ? await findControllers(cluster)
-      : splitAddresses(given.controller);
+    const addresses = await controllersOf(cluster, given.controller);
     const api = addresses.length === 0 ? undefined : controllerApi(cluster, addresses);
     const known = (await api?.replicas([brokerName]))?.get(brokerName);
     // A name server that was down may still miss a set that the controllers have retired.
