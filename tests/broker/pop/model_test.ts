@@ -262,6 +262,9 @@ for (const [index, rules] of CASES.entries()) {
     const parts = await open({});
     parts.parts.createTopic("T", QUEUE_IDS.length);
     const run = new Run(parts, rules, SEED + index);
+    // The broker draws the queue that a pop reads first.
+    const [draws, { random }] = [new SeededRandom(SEED), Math];
+    Math.random = () => draws.next();
     try {
       for (let step = 0; step < STEPS; step++) await run.step();
       await run.drain();
@@ -269,6 +272,8 @@ for (const [index, rules] of CASES.entries()) {
       throw new Error(`RMQ_SEED=${SEED}, after:\n${run.history.slice(-25).join("\n")}\n${error}`, {
         cause: error,
       });
+    } finally {
+      Math.random = random;
     }
   });
 }

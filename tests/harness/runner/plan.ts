@@ -78,7 +78,8 @@ function testFiles(path: string): string[] {
 }
 
 /** These files run a dozen servers, whose elections and handshakes time out on a small share of a core. */
-const WHOLE_CLUSTERS = /^tests\/(production\/(?!coverage)|failover\/.*\/(everything|deployment)_test)/;
+const WHOLE_CLUSTERS =
+  /^tests\/production\/(?!coverage)|\/(everything|deployment)\/(everything|deployment|up)_test/;
 
 function kindOf(file: string, source: string): Kind {
   if (WHOLE_CLUSTERS.test(file)) return "cluster";
