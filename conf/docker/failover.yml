@@ -53,7 +53,7 @@ services:
       - etcd-1:/home/nonroot
       - secrets:/secrets:ro
     restart: unless-stopped
-    stop_grace_period: 2m
+    stop_grace_period: 20s
     ulimits:
       nofile: 1048576
   etcd-2:
@@ -89,7 +89,7 @@ services:
       - etcd-2:/home/nonroot
       - secrets:/secrets:ro
     restart: unless-stopped
-    stop_grace_period: 2m
+    stop_grace_period: 20s
     ulimits:
       nofile: 1048576
   etcd-3:
@@ -125,7 +125,7 @@ services:
       - etcd-3:/home/nonroot
       - secrets:/secrets:ro
     restart: unless-stopped
-    stop_grace_period: 2m
+    stop_grace_period: 20s
     ulimits:
       nofile: 1048576
   namesrv-1:

@@ -139,7 +139,7 @@ spec:
       labels:
         app: rmq-ha-etcd
     spec:
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: 20
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true

@@ -2,6 +2,7 @@
 import { posix } from "node:path";
 import { stringify } from "yaml";
 import { CONTAINER_HOSTS } from "../../src/cli/admin/deployment/container_secrets.ts";
+import { ETCD_STOP_SECONDS } from "../../src/cli/admin/deployment/units.ts";
 import {
   argumentsOf,
   type Container,
@@ -44,7 +45,7 @@ export function composeFile(): string {
       depends_on: { secrets: { condition: "service_completed_successfully" } },
       volumes: [`${host}:${VOLUME}`, `secrets:${posix.dirname(SECRET_FILES)}:ro`],
       restart: "unless-stopped",
-      stop_grace_period: "2m",
+      stop_grace_period: kind === "etcd" ? `${ETCD_STOP_SECONDS}s` : "2m",
       ulimits: { nofile: 1048576 },
     };
   };

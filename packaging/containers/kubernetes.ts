@@ -2,6 +2,7 @@
 import { stringify } from "yaml";
 import { ACCOUNTS_FILE, CONTAINER_HOSTS, MOUNTED } from "../../src/cli/admin/deployment/container_secrets.ts";
 import { yamlText } from "../../src/cli/admin/deployment/server_settings.ts";
+import { ETCD_STOP_SECONDS } from "../../src/cli/admin/deployment/units.ts";
 import {
   argumentsOf,
   BROKER_PORTS,
@@ -44,6 +45,7 @@ interface Workload {
   readonly ports: Readonly<Record<string, number>>;
   readonly storage: string;
   readonly container: object;
+  readonly stopSeconds?: number;
   /** The keys of the Secret that its pods may read. */
   readonly secrets: readonly string[];
   /** Mounted at `ETCD_FILES`. */
@@ -66,6 +68,7 @@ function etcd(members: readonly Container[]): Workload {
     ports: { client: PORTS.etcd, peer: PORTS.etcdPeer, metrics: ETCD_METRICS_PORT },
     storage: "8Gi",
     secrets: SECRETS_OF_ETCD,
+    stopSeconds: ETCD_STOP_SECONDS,
     files: Object.fromEntries(
       members.map((member) => [`${podNameOf(member)}.yml`, yamlText({ ...member.settings, ...metrics })]),
     ),
@@ -170,10 +173,10 @@ function objectsOf(workload: Workload): object[] {
   ];
 }
 
-function podOf({ name, ports, container, files, secrets }: Workload): object {
+function podOf({ name, ports, container, files, secrets, stopSeconds = 120 }: Workload): object {
   const apart = { topologyKey: "kubernetes.io/hostname", labelSelector: { matchLabels: { app: name } } };
   return {
-    terminationGracePeriodSeconds: 120,
+    terminationGracePeriodSeconds: stopSeconds,
     enableServiceLinks: false,
     securityContext: {
       runAsNonRoot: true,

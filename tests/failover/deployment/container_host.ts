@@ -46,7 +46,8 @@ export class ContainerHost {
   start({ name, machine, commandAt }: Container, ip = this.hosts[machine].ip): Child {
     const [first, ...rest] = commandAt(ip);
     const command = first === ETCD_PROGRAM ? ["etcd", ...rest] : [...rmqCommand(), first, ...rest];
-    const child = spawnOn(this.hosts[machine], name, ["sh", "-c", sh`HOME=${this.home} exec ${command}`]);
+    const script = sh`HOME=${this.home} exec setsid ${command} 2>&1`;
+    const child = spawnOn(this.hosts[machine], name, ["sh", "-c", script]);
     child.onLine((line) => console.log(`${name}| ${line}`));
     return child;
   }

@@ -127,6 +127,8 @@ export class Kubernetes {
     if (deletionTimestamp !== undefined && !pod.isEnding) {
       pod.isEnding = true;
       void pod.child.stop(spec.terminationGracePeriodSeconds * 1000)
+        // The process was killed at the end of its grace period.
+        .catch(() => {})
         .then(() => this.#call("DELETE", path, { gracePeriodSeconds: 0, preconditions: { uid } }));
     }
     if (pod.isEnding) return;

@@ -11,14 +11,17 @@ const PAUSE_MS = 200;
 
 export class Ledger {
   readonly acknowledged: string[] = [];
+  /** Otherwise the producer tries a send three times at once, like a stock client. A busy machine needs longer. */
+  waitsForMaster = false;
   readonly #failures: string[] = [];
   #sentCount = 0;
+  #isFailing = false;
   #stop: (() => Promise<void>) | undefined;
 
-  /** Like a stock client, the producer tries a send three times, and does not wait for a master. */
   async start(connection: Pick<ProducerOptions, "nameServers" | "credentials" | "tls">): Promise<void> {
     await this.stop();
-    const producer = new Producer({ ...connection, group: "shop", timeoutMs: 20_000, failoverTimeoutMs: 0 });
+    const failoverTimeoutMs = this.waitsForMaster ? undefined : 0;
+    const producer = new Producer({ ...connection, group: "shop", timeoutMs: 20_000, failoverTimeoutMs });
     let isStopped = false;
     const sending = (async () => {
       while (!isStopped) {
@@ -59,13 +62,15 @@ export class Ledger {
       const { status } = await producer.send({ topic: "orders", body });
       if (status === "SEND_OK") this.acknowledged.push(body);
       else this.#onFailure(`${body}: ${status}`);
+      this.#isFailing = status !== "SEND_OK";
     } catch (error) {
       this.#onFailure(`${body}: ${messageOf(error)}`);
     }
   }
 
   #onFailure(text: string): void {
-    console.log(`A send has failed. ${text}`);
+    if (!this.#isFailing) console.log(`Sends fail from here on. ${text}`);
+    this.#isFailing = true;
     this.#failures.push(text);
   }
 }

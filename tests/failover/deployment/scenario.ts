@@ -63,7 +63,9 @@ const [executable, ...names] = process.argv.slice(2);
 const chapters = FORMS[names[0]] ?? [firstDays.describe, firstDays.deploy, ...names.map(chapterOf)];
 const network = await Network.enter(fileURLToPath(import.meta.url), MACHINE_COUNT);
 const life = new Life(executable, network.hosts);
-if (names[0] !== "short") life.sshUser = OPERATOR;
+// The short form runs beside other tests, on a machine without sudo.
+if (names[0] === "short") life.ledger.waitsForMaster = true;
+else life.sshUser = OPERATOR;
 for (const chapter of chapters) {
   console.log(`== ${chapter.name}`);
   await chapter(life);

@@ -12,6 +12,9 @@ export const ACCOUNT = "rmq";
 /** A file beside the configuration: this host's etcd has served, and so must not start without its data. */
 export const ETCD_JOINED = "etcd.joined";
 
+/** After the loss of a host, etcd can close its ports at SIGTERM and then hang. A kill does it no harm. */
+export const ETCD_STOP_SECONDS = 20;
+
 /** The hardening of the units in conf/systemd. */
 const HARDENING = `NoNewPrivileges=yes
 ProtectSystem=strict
@@ -54,7 +57,7 @@ Group=${ACCOUNT}
 Restart=on-failure
 RestartSec=1
 TimeoutStartSec=infinity
-TimeoutStopSec=2min
+TimeoutStopSec=${server.kind === "etcd" ? `${ETCD_STOP_SECONDS}s` : "2min"}
 LimitNOFILE=1048576
 ${sandbox(Object.values(site.directories(server.host)))}
 
