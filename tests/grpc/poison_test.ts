@@ -24,7 +24,8 @@ for (
       const done: string[] = [];
       let isDead = false;
       while (done.length < healthy.length || !isDead) {
-        const messages = await client.next("t", "g");
+        // A receive that meets the poison before its dead letter is stored ends empty.
+        const messages = await client.receive("t", "g", { longPollingTimeout: durationFromMs(20_000) });
         const attempts = messages.map(({ systemProperties }) => systemProperties.deliveryAttempt);
         assert.ok(Math.max(...attempts) <= retryMaxTimes + 1);
         const crashes = messages.map(bodyOf).includes("poison");
