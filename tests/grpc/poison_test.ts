@@ -76,6 +76,21 @@ grpcTest(
 );
 
 grpcTest(
+  "a push consumer that started before its FIFO topic gets single messages after a restart of the server",
+  [],
+  async ({ client, cluster, connect }) => {
+    await client.join("t", "g");
+    for (const body of ["a1", "a2", "a3"]) await client.send("t", body, { messageGroup: "a" });
+    await client.ack("g", (await client.next("t", "g", PUSH))[0]);
+    await cluster.restartBroker();
+    const again = connect();
+    Object.assign(again.headers, client.headers);
+    await again.join("t", "g");
+    assert.deepEqual((await again.next("t", "g", PUSH)).map(bodyOf), ["a2"]);
+  },
+);
+
+grpcTest(
   "a push consumer's last failure becomes a dead letter without a further receive",
   [],
   async ({ admin, client }) => {

@@ -2,8 +2,12 @@
 /**
  * The request mode (pull or pop) per group and topic, in `config/messageRequestMode.json`. A change is
  * durable when the call returns. [RMQ MessageRequestModeManager]
+ *
+ * rmq adds the push consumers that started before their group became orderly. They work through a response in
+ * parallel for as long as they run, and nothing in their requests tells a server that has restarted.
  */
-import type { JsonObject } from "../../protocol/bodies/json_fields.ts";
+import { getLogger } from "@logtape/logtape";
+import { asInteger, asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
 import {
   type GroupRequestMode,
   requestModesFromJson,
@@ -14,44 +18,91 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { JsonFile } from "../state/json_file.ts";
 import { ReplicatedTable, type TableDefinition } from "../state/replicated_table.ts";
 
+const logger = getLogger(["rmq", "broker"]);
+
 /** Only existing groups and topics are accepted, but there can be many pairs. */
 const MAX_ENTRIES = 100_000;
 
-type Modes = ReadonlyMap<string, GroupRequestMode>;
+const MAX_UNORDERED_CLIENTS = 1000;
+/** A younger entry is not evicted, so that more clients than fit do not rewrite the file at each pop. */
+const MIN_KEPT_MS = 24 * 3_600_000;
+const AFTER_ERROR_MS = 60_000;
+
+interface Modes {
+  /** By `keyOf`. */
+  readonly byPair: ReadonlyMap<string, GroupRequestMode>;
+  /** When each was noted, by `group@clientId`; oldest first. */
+  readonly unorderedClients: ReadonlyMap<string, number>;
+}
 
 const DEFINITION: TableDefinition<Modes> = {
   what: "message request modes",
-  empty: new Map(),
+  empty: { byPair: new Map(), unorderedClients: new Map() },
   decode: modesFromJson,
-  encode: (modes) => requestModesToJson(modes.values()),
+  encode: ({ byPair, unorderedClients }) => ({
+    ...requestModesToJson(byPair.values()),
+    ...unorderedClients.size > 0 && { unorderedClients },
+  }),
   fetch: async (master) => modesFromJson(await master.messageRequestModes()),
 };
 
 export class RequestModes extends ReplicatedTable<Modes> {
+  #failedMs = -Infinity;
+
   /** @throws ConfigFileError */
   constructor(file: JsonFile) {
     super(file, DEFINITION);
   }
 
   get(topic: string, consumerGroup: string): GroupRequestMode | undefined {
-    return this.value.get(keyOf({ topic, consumerGroup }));
+    return this.value.byPair.get(keyOf({ topic, consumerGroup }));
   }
 
   /** @throws ResponseError if the write fails; the table is then unchanged */
   set(mode: GroupRequestMode): void {
-    const modes = new Map(this.value).set(keyOf(mode), mode);
-    if (modes.size > this.value.size && modes.size > MAX_ENTRIES) {
+    const byPair = new Map(this.value.byPair).set(keyOf(mode), mode);
+    if (byPair.size > this.value.byPair.size && byPair.size > MAX_ENTRIES) {
       throw new ResponseError(
         ResponseCode.SYSTEM_ERROR,
         `too many request modes: the limit is ${MAX_ENTRIES}`,
       );
     }
-    this.replace(modes);
+    this.replace({ ...this.value, byPair });
+  }
+
+  /** Whether a client of an orderly group keeps the order only if it gets one message at a time. */
+  isUnordered(group: string, clientId: string): boolean {
+    const { unorderedClients } = this.value;
+    return unorderedClients.size > 0 && unorderedClients.has(`${group}@${clientId}`);
+  }
+
+  /** Never throws: the client's server knows this until it restarts. */
+  noteUnordered(group: string, clientId: string, nowMs: number): void {
+    if (this.isUnordered(group, clientId) || nowMs - this.#failedMs < AFTER_ERROR_MS) return;
+    const known = this.value.unorderedClients;
+    const isFull = known.size >= MAX_UNORDERED_CLIENTS;
+    if (isFull && nowMs - known.values().next().value! < MIN_KEPT_MS) return;
+    const unorderedClients = new Map([...known].slice(isFull ? 1 : 0)).set(`${group}@${clientId}`, nowMs);
+    try {
+      this.replace({ ...this.value, unorderedClients });
+    } catch (error) {
+      this.#failedMs = nowMs;
+      logger.warn("{clientId} of {group} may lose the order after a restart: {error}", {
+        clientId,
+        group,
+        error,
+      });
+    }
   }
 }
 
 function modesFromJson(json: JsonObject): Modes {
-  return new Map([...requestModesFromJson(json)].map((mode) => [keyOf(mode), mode]));
+  const clients = Object.entries(asObject(json.unorderedClients))
+    .map(([key, notedMs]) => [key, asInteger(notedMs, 0)] as const);
+  return {
+    byPair: new Map([...requestModesFromJson(json)].map((mode) => [keyOf(mode), mode])),
+    unorderedClients: new Map(clients.sort(([, one], [, other]) => one - other)),
+  };
 }
 
 function keyOf({ topic, consumerGroup }: { topic: string; consumerGroup: string }): string {

@@ -29,12 +29,13 @@ import { isCongested } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { MessageFilter } from "../../store/types.ts";
 import { allowedCount, type Call, handlerOf, type Operation, resume } from "../call.ts";
+import type { RequestModes } from "../clients/request_modes.ts";
 import type { ConsumerFilters } from "../filter/consumer_filters.ts";
 import { Subscription } from "../filter/subscription.ts";
 import { popsByPriority } from "../send/priority.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { isBroadcast, type MemberStartOptions, startMember } from "./broadcast/member_start.ts";
-import { holderOf, leaseMsOf } from "./cursors/lease.ts";
+import { type Holder, holderOf, leaseMsOf } from "./cursors/lease.ts";
 import type { GroupDefinitions } from "../groups/group_definitions.ts";
 import type { Groups } from "../groups/groups.ts";
 import { answerAfterDeliveries, deliverWhenStored } from "./deliver.ts";
@@ -54,6 +55,7 @@ export interface PopOptions extends PopTargetOptions, Omit<MemberStartOptions, "
   groups: Pick<Groups, "find" | "get">;
   reader: Pick<PopReader, "read" | "isBehind">;
   lone: Pick<LoneDeliveries, "note">;
+  modes: Pick<RequestModes, "isUnordered" | "noteUnordered">;
   starts: Pick<GroupStarts, "start">;
   definitions: Pick<GroupDefinitions, "load">;
   hold: {
@@ -273,7 +275,7 @@ class Pop implements HeldPop {
   #query(): PopQuery {
     const { topic, consumerGroup, maxMsgNums, invisibleTime, order, orderByKey, attemptId, renewed } =
       this.#header;
-    const { oneKey, oneMessage } = this.#header;
+    const holder = holderOf(this.connection.remote, this.#header.receiver, renewed);
     // A gRPC server may have asked before it knew that the group is orderly.
     const isOrdered = order ||
       (orderByKey && this.#options.groups.find(consumerGroup)?.consumeMessageOrderly);
@@ -281,17 +283,26 @@ class Pop implements HeldPop {
     return {
       topic,
       group: this.group,
-      maxCount: allowedCount(this.#call, isOrdered && oneMessage ? 1 : maxMsgNums),
+      maxCount: allowedCount(this.#call, isOrdered && this.#needsSingles(holder) ? 1 : maxMsgNums),
       invisibleMs: leaseMsOf(invisibleTime),
       order: isOrdered ? kindOfOrder : "NONE",
       attemptId,
       isRenewed: renewed ?? false,
       filter: this.#filter,
       popTimeMs: this.#options.cursors.newToken(),
-      holder: holderOf(this.connection.remote, this.#header.receiver, renewed),
+      holder,
       maxAttempts: statedLimitOf(this.#options, this.#header),
-      isOneKey: oneKey ?? false,
+      isOneKey: this.#header.oneKey ?? false,
     };
+  }
+
+  /** Whether the client keeps the order only if it gets one message at a time. */
+  #needsSingles({ clientId }: Holder): boolean {
+    const { consumerGroup, oneMessage = false } = this.#header;
+    const { modes, clock } = this.#options;
+    if (clientId === undefined) return oneMessage;
+    if (oneMessage) modes.noteUnordered(consumerGroup, clientId, clock.nowMs());
+    return oneMessage || modes.isUnordered(consumerGroup, clientId);
   }
 
   /** Never a queue twice, nor both retry topics: the client could not tell their messages apart. */
