@@ -26,6 +26,7 @@ import {
   writeOffset,
 } from "../../requests/offsets.ts";
 import type { ResetEffect } from "../../protocol/bodies/reset_effect.ts";
+import { physicalQueuesOf } from "../topics/static_topics.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 
 export type Target = { readonly timeMs: number } | { readonly offset: number } | "earliest" | "latest";
@@ -43,6 +44,8 @@ export interface ResetRequest {
   readonly target: Target;
   /** Default: all queues. */
   readonly queueId?: number | undefined;
+  /** `queueId` and an offset are those of a static topic's logical queue. The moves are always physical. */
+  readonly isLogical?: boolean;
   /** Leave a queue alone if the target is ahead of its offset, so that no message is skipped. */
   readonly isRewindOnly?: boolean;
 }
@@ -57,16 +60,10 @@ export async function previewOffsetReset(
   request: ResetRequest,
   choice: BrokerChoice,
 ): Promise<OffsetReset> {
-  const { group, topic, queueId: wanted } = request;
-  await oneGroup(cluster, group, choice);
-  const { configs } = await oneTopic(cluster, topic, choice);
-  const queues = configs.flatMap(([broker, { readQueueNums }]) => {
-    const ids = Array.from({ length: readQueueNums }, (_, queueId) => queueId);
-    return ids.filter((id) => wanted === undefined || id === wanted).map((queueId) => ({ broker, queueId }));
-  });
-  if (queues.length === 0) {
-    throw new UsageError(`${topic} has no readable queue${wanted === undefined ? "" : ` ${wanted}`}.`);
-  }
+  await oneGroup(cluster, request.group, choice);
+  const queues = request.isLogical
+    ? await logicalTargets(cluster, request)
+    : await physicalTargets(cluster, request, choice);
   await cluster.willChange(choice, repeatOnlyThere);
   const moves = await movesOf(cluster, request, queues);
   const effects = await cluster.each(
@@ -81,6 +78,52 @@ export async function previewOffsetReset(
     skipped: total("skipped"),
     skippedRetries: total("skippedRetries"),
   };
+}
+
+interface QueueTarget {
+  readonly broker: Broker;
+  readonly queueId: number;
+  readonly target: Target;
+}
+
+async function physicalTargets(
+  cluster: Cluster,
+  { topic, queueId: wanted, target }: ResetRequest,
+  choice: BrokerChoice,
+): Promise<QueueTarget[]> {
+  const { configs } = await oneTopic(cluster, topic, choice);
+  const queues = configs.flatMap(([broker, { readQueueNums }]) => {
+    const ids = Array.from({ length: readQueueNums }, (_, queueId) => queueId);
+    return ids.filter((id) => wanted === undefined || id === wanted).map((queueId) => ({
+      broker,
+      queueId,
+      target,
+    }));
+  });
+  if (queues.length > 0) return queues;
+  throw new UsageError(`${topic} has no readable queue${wanted === undefined ? "" : ` ${wanted}`}.`);
+}
+
+/** A logical offset lies in one physical queue. The group has finished the earlier ones, and begun no later one. */
+async function logicalTargets(
+  cluster: Cluster,
+  { topic, queueId, target }: ResetRequest,
+): Promise<QueueTarget[]> {
+  const queues = await physicalQueuesOf(cluster, topic, queueId!);
+  if (typeof target !== "object" || !("offset" in target)) {
+    return queues.map(({ broker, item }) => ({ broker, queueId: item.queueId, target }));
+  }
+  const holding = queues.findLastIndex(({ item }) => item.logicOffset <= target.offset);
+  const targets = queues.map(({ broker, item }, index): QueueTarget => {
+    const inside = { offset: item.startOffset + target.offset - item.logicOffset };
+    const outside = index < holding ? "latest" : "earliest";
+    return { broker, queueId: item.queueId, target: index === holding ? inside : outside };
+  });
+  if (holding < 0) throw new Error(`the offset ${target.offset} of queue ${queueId} has expired`);
+  // An offset outside its physical queue must move none of the others.
+  const { broker, queueId: physicalId, target: inside } = targets[holding];
+  await offsetAt(broker, topic, physicalId, inside);
+  return targets;
 }
 
 /** The moves that are sent to a broker. */
@@ -108,8 +151,8 @@ async function effectOn(broker: Broker, request: ResetRequest, moves: readonly M
 
 async function movesOf(
   cluster: Cluster,
-  { group, topic, target, isRewindOnly }: ResetRequest,
-  queues: readonly { broker: Broker; queueId: number }[],
+  { group, topic, isRewindOnly }: ResetRequest,
+  queues: readonly QueueTarget[],
 ): Promise<Move[]> {
   const brokers = [...new Set(queues.map(({ broker }) => broker))];
   const offsets = new Map<string, number>();
@@ -121,7 +164,7 @@ async function movesOf(
   }
   const moves = await inParallel(
     queues.filter(({ broker }) => answers.has(broker)),
-    ({ broker, queueId }) =>
+    ({ broker, queueId, target }) =>
       cluster.attempt(broker, async () => {
         const to = await offsetAt(broker, topic, queueId, target);
         const from = offsets.get(`${broker.name}/${queueId}`) ?? 0;

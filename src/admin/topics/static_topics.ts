@@ -77,6 +77,24 @@ export async function finishMoves(cluster: Cluster, topic: string): Promise<Fini
   return finished;
 }
 
+/** The physical queues that can be read of a logical queue, oldest first. @throws Error if there is no such queue */
+export async function physicalQueuesOf(
+  cluster: Cluster,
+  topic: string,
+  logicalId: number,
+): Promise<{ broker: Broker; item: MappingItem }[]> {
+  const hosts = await hostsOf(cluster, topic);
+  const history = newestHistories([...hosts.values()]).get(logicalId);
+  if (history === undefined) throw new Error(`${topic} has no logical queue ${logicalId}`);
+  return history.filter(({ logicOffset }) => logicOffset >= 0).map((item) => {
+    const broker = hosts.get(item.bname)?.broker;
+    if (broker === undefined) {
+      throw new Error(`a part of queue ${logicalId} is on ${item.bname}, which is offline`);
+    }
+    return { broker, item };
+  });
+}
+
 async function hostsOf(cluster: Cluster, topic: string): Promise<Map<string, Host>> {
   const hosts = new Map<string, Host>();
   await cluster.willChange({});

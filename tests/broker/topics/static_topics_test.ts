@@ -260,3 +260,17 @@ pairTest("what a move would strand is rejected: waiting messages, compaction and
   const { body } = await pair.ask(a, RequestCode.QUERY_ASSIGNMENT, {}, encodeJson(asked));
   assert.match(new TextDecoder().decode(body!), /__syslo__global__.*"mode":"PULL"/);
 });
+
+pairTest("a reset takes a logical queue and offset", async (pair) => {
+  const { b, set } = pair;
+  await pair.move();
+  for (const body of ["b0", "b1"]) await pair.send(b, body);
+  const rmq = new Rmq(set.nameServer.address);
+  const reset = ["offset", "reset", consumerGroup, topic, "--logical", "-y"];
+  for (const offset of [10_001, 1]) {
+    await rmq.ok(...reset, "--queue", "0", "--to", String(offset));
+    assert.equal(await pair.offset(b, RequestCode.QUERY_CONSUMER_OFFSET), offset);
+  }
+  assert.match((await rmq.run([...reset, "--queue", "1", "--to", "0"])).err, /no logical queue 1/);
+  assert.match((await rmq.run([...reset, "--to", "0"])).err, /--logical needs --queue/);
+});

@@ -29,6 +29,7 @@ const options = {
       "earliest, latest, a time (2h for two hours ago, 04:30, 2026-11-21T04:30,\n@ms since 1970), or an offset",
   },
   queue: { short: "q", value: "QUEUE", help: "Only this queue" },
+  logical: { help: "--queue and an offset are a static topic's logical numbers, as Java clients see them" },
   "dry-run": { help: "Show the new offsets without applying them" },
   "rewind-only": { help: "Never move an offset forward, so that no message is skipped" },
   ...yesOption,
@@ -59,7 +60,17 @@ async function reset(context: Context<typeof options>): Promise<void> {
   if (given.to === undefined) throw new UsageError("--to is required.");
   const target = parseTarget(given.to, Date.now());
   const queueId = numberOption("--queue", given.queue, undefined);
-  const request = { group, topic, target, queueId, isRewindOnly: given["rewind-only"] };
+  if (given.logical && (queueId === undefined || given.broker !== undefined)) {
+    throw new UsageError("--logical needs --queue, and takes no --broker: a logical queue can span brokers.");
+  }
+  const request = {
+    group,
+    topic,
+    target,
+    queueId,
+    isLogical: given.logical,
+    isRewindOnly: given["rewind-only"],
+  };
   const plan = await previewOffsetReset(cluster, request, given);
   const { moves, replayed, skipped, skippedRetries } = plan;
   const isDryRun = given["dry-run"];
