@@ -49,7 +49,7 @@ import {
   unregisterConsumerRequest,
 } from "../requests/heartbeats.ts";
 import { Producer } from "./producer.ts";
-import { messagesOf, type ReceivedMessage, withPlainBody } from "../requests/received_message.ts";
+import { messagesOf, type ReceivedMessage } from "../requests/received_message.ts";
 import { type RoutedQueue, Routes } from "../requests/routes.ts";
 import { isWanted, subscriptionOf } from "../requests/subscription.ts";
 
@@ -407,12 +407,15 @@ export class Consumer extends EventSource {
     switch (answer.code) {
       case ResponseCode.SUCCESS: {
         const messages = expandBatches(messagesOf(answer.body!), queue.nextOffset)
-          .filter((message) => isWanted(message, queue.subscription)).map(withPlainBody).map(
-            withOriginalTopic,
-          );
-        for (const batch of batchesOf(messages, this.#options.batchCount, (one) => one.reconsumeTimes > 0)) {
+          .filter((message) => isWanted(message, queue.subscription));
+        const batches = batchesOf(messages, {
+          maxCount: this.#options.batchCount,
+          messageOf: withOriginalTopic,
+          isRetry: ({ reconsumeTimes }) => reconsumeTimes > 0,
+        });
+        for (const batch of batches) {
           if (isDropped(queue)) return;
-          queue.handling = this.#handle(queue, batch);
+          queue.handling = this.#handle(queue, batch.messages);
           await queue.handling;
         }
         if (!isDropped(queue)) queue.nextOffset = pullResponse.decode(answer.fields).nextBeginOffset;

@@ -141,13 +141,14 @@ export class PopConsumer extends EventSource {
       ({ message, source }) => isWanted(message, source.subscription) ? "wanted" : "others",
     );
     await Promise.allSettled(others.map((lease) => lease.ack()));
-    for (const batch of batchesOf(wanted, Infinity, ({ attempt }) => attempt > 1)) {
-      const isHandled = await runListener(
-        batch.map(({ message }) => message),
-        this.#options.onMessages,
-        this.report,
-      );
-      await Promise.allSettled(batch.map((lease) => isHandled ? lease.ack() : this.#retryLater(lease)));
+    const batches = batchesOf(wanted, {
+      maxCount: Infinity,
+      messageOf: ({ message }) => message,
+      isRetry: ({ attempt }) => attempt > 1,
+    });
+    for (const { items, messages } of batches) {
+      const isHandled = await runListener(messages, this.#options.onMessages, this.report);
+      await Promise.allSettled(items.map((lease) => isHandled ? lease.ack() : this.#retryLater(lease)));
     }
   }
 

@@ -87,6 +87,8 @@ const KINDS = {
 
 /** The delay level of the first retry; each further retry adds one. */
 const FIRST_RETRY_LEVEL = 3;
+/** How often a producer that answers transaction checks looks for new masters. */
+const DISCOVER_MS = 3000;
 
 /**
  * Sends messages.
@@ -105,7 +107,9 @@ export class Producer extends EventSource {
   readonly #sender: Sender;
   readonly #batches: AutoBatch | undefined;
   readonly #clientId = newClientId();
-  readonly #heartbeat: ReturnType<typeof setInterval>;
+  readonly #timers: ReturnType<typeof setInterval>[] = [];
+  /** Failures to find the masters are reported at most once for each heartbeat. */
+  #hasReported = false;
   /** The last send of each message group that has one in progress. None rejects. */
   readonly #lastInGroup = new Map<string, Promise<unknown>>();
   #pendingCount = 0;
@@ -130,6 +134,7 @@ export class Producer extends EventSource {
         this.reportConnection(connection, address);
         // A restarted broker needs a new heartbeat.
         this.#sender.registerAgain(address);
+        connection.onClose(() => this.#sender.onDisconnect(address));
       },
     });
     this.#routes = new Routes(this.#client, options.nameServers);
@@ -143,18 +148,21 @@ export class Producer extends EventSource {
       ),
     });
     this.#batches = options.autoBatch ? new AutoBatch(this.#sender) : undefined;
-    this.#heartbeat = setInterval(() => {
+    this.#timers.push(setInterval(() => {
       this.#sender.registerAgain();
-      this.#registerForChecks();
-    }, HEARTBEAT_MS);
+      this.#hasReported = false;
+    }, HEARTBEAT_MS));
+    if (!options.decide) return;
+    this.#timers.push(setInterval(() => this.#registerForChecks(), DISCOVER_MS));
     this.#registerForChecks();
   }
 
   /** Brokers ask only registered producers, and a producer that has restarted may not send for a long time. */
   #registerForChecks(): void {
-    if (!this.#options.decide) return;
     this.#sender.registerWithMasters().catch((error) => {
-      if (!this.#isStopping) this.report("cannot register for transaction checks; retrying", error);
+      if (this.#isStopping || this.#hasReported) return;
+      this.#hasReported = true;
+      this.report("cannot register for transaction checks; retrying", error);
     });
   }
 
@@ -361,7 +369,7 @@ export class Producer extends EventSource {
     if (this.#pendingCount > 0 && !options?.signal?.aborted) {
       await abortable(this.#idle.promise, options?.signal).catch(() => {});
     }
-    clearInterval(this.#heartbeat);
+    this.#timers.forEach(clearInterval);
     this.#client.close();
   }
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Report } from "./events.ts";
-import type { ReceivedMessage } from "../requests/received_message.ts";
+import { type ReceivedMessage, withPlainBody } from "../requests/received_message.ts";
+
+/** A batch ends with the body that reaches this size. A few stored kilobytes can unpack to megabytes. */
+const BATCH_BYTES = 16 << 20;
 
 /**
  * Calls a consumer's handler with a copy of the list, which it may modify.
@@ -24,14 +27,36 @@ export async function runListener(
   }
 }
 
-/** Divides items into handler calls, in order. A retry comes alone, so that a bad message fails others only once. */
-export function batchesOf<T>(items: readonly T[], maxCount: number, isRetry: (item: T) => boolean): T[][] {
-  const batches: T[][] = [];
-  for (const item of items) {
-    const last = batches.at(-1);
-    if (last === undefined || last.length >= maxCount || isRetry(item) || isRetry(last[0])) {
-      batches.push([item]);
-    } else last.push(item);
+export interface Batch<T> {
+  readonly items: T[];
+  /** The messages of the items, with their bodies unpacked. */
+  readonly messages: ReceivedMessage[];
+}
+
+export interface BatchRules<T> {
+  readonly maxCount: number;
+  readonly messageOf: (item: T) => ReceivedMessage;
+  /** A retry comes alone, so that a bad message fails others only once. */
+  readonly isRetry: (item: T) => boolean;
+}
+
+/** Divides items into handler calls, in order. Each batch is unpacked only when it is asked for. */
+export function* batchesOf<T>(
+  items: readonly T[],
+  { maxCount, messageOf, isRetry }: BatchRules<T>,
+): Generator<Batch<T>> {
+  let batch: Batch<T> = { items: [], messages: [] };
+  let byteCount = 0;
+  for (const [index, item] of items.entries()) {
+    const message = withPlainBody(messageOf(item));
+    batch.items.push(item);
+    batch.messages.push(message);
+    byteCount += message.body.length;
+    const isFull = batch.items.length >= maxCount || byteCount >= BATCH_BYTES;
+    const isLast = index === items.length - 1;
+    if (!isFull && !isLast && !isRetry(item) && !isRetry(items[index + 1])) continue;
+    yield batch;
+    batch = { items: [], messages: [] };
+    byteCount = 0;
   }
-  return batches;
 }

@@ -66,6 +66,8 @@ export class Sender {
   #next = Math.floor(Math.random() * 1000);
   /** The first heartbeat to each broker, by address. */
   readonly #brokers = new Map<string, Promise<void>>();
+  /** The masters at the last look, without those whose connection has closed since. */
+  #masters = new Set<string>();
   /** Until then, a failure to connect means a wrong address more often than a failover. */
   #hasReachedBroker = false;
 
@@ -197,11 +199,18 @@ export class Sender {
     return sent;
   }
 
-  /** Sends a heartbeat to each master that has had none. Rejects if no name server responds. */
+  /** Sends a heartbeat to each master that is new since the last call. Rejects if no name server responds. */
   async registerWithMasters(): Promise<void> {
     // Every broker has this topic, and a proxy serves routes but no list of brokers.
+    this.#routes.invalidate(SystemTopic.SELF_TEST);
     const route = await this.#routes.route(SystemTopic.SELF_TEST);
-    for (const { address } of route ? mastersOf(route) : []) void this.registered(address);
+    const masters = new Set((route ? mastersOf(route) : []).map(({ address }) => address));
+    for (const address of masters.difference(this.#masters)) void this.register(address);
+    this.#masters = masters;
+  }
+
+  onDisconnect(address: string): void {
+    this.#masters.delete(address);
   }
 
   /** Repeats the heartbeat to one broker that has had one, or to all. */

@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** POP over remoting, for one group and topic. Every call can reject with ResponseError or RemotingIoError. */
-import { type BatchAck, encodeBatchAckRequest, MAX_BITS } from "../protocol/bodies/batch_ack.ts";
+import {
+  type BatchAck,
+  decodeLateAcks,
+  encodeBatchAckRequest,
+  MAX_BITS,
+} from "../protocol/bodies/batch_ack.ts";
 import type { SubscriptionData } from "../protocol/bodies/subscription_data.ts";
 import {
   ackRequest,
@@ -144,24 +149,32 @@ export class PopApi {
     await ask(broker, RequestCode.ACK_MESSAGE, forBroker(receipt.brokerName, fields));
   }
 
-  /** @param receipts at least one, all of this broker and each passing `fitsBatchAck` */
-  async ackBatch(broker: AdminPeer, receipts: readonly PopReceipt[]): Promise<void> {
-    const byCheckPoint = Map.groupBy(
-      receipts,
-      (one) => `${one.retry} ${one.queueId} ${one.startOffset} ${one.popTimeMs}`,
-    );
-    const acks = [...byCheckPoint.values()].map((same): BatchAck => ({
+  /**
+   * @param receipts at least one, all of this broker and each passing `fitsBatchAck`
+   * @returns with `rejectsLate`, those that came too late to count. Apache and 0.2.0 name none.
+   */
+  async ackBatch(
+    broker: AdminPeer,
+    receipts: readonly PopReceipt[],
+    { rejectsLate }: Pick<LeaseExtras, "rejectsLate"> = {},
+  ): Promise<PopReceipt[]> {
+    const byCheckPoint = [
+      ...Map.groupBy(
+        receipts,
+        (one) => `${one.retry} ${one.queueId} ${one.startOffset} ${one.popTimeMs}`,
+      ).values(),
+    ];
+    const acks = byCheckPoint.map((same): BatchAck => ({
       ...same[0],
       group: this.#group,
       topic: this.#topic,
       offsets: same.map(({ queueOffset }) => queueOffset).sort((a, b) => a - b),
     }));
     const body = encodeBatchAckRequest({ brokerName: receipts[0].brokerName, acks });
-    await ask(
-      broker,
-      RequestCode.BATCH_ACK_MESSAGE,
-      batchAckExtras.encode({ receiver: this.#receiver?.clientId }),
-      body,
+    const fields = batchAckExtras.encode({ receiver: this.#receiver?.clientId, rejectsLate });
+    const response = await ask(broker, RequestCode.BATCH_ACK_MESSAGE, fields, body);
+    return decodeLateAcks(response.body).flatMap(([index, offset]) =>
+      byCheckPoint[index]?.filter(({ queueOffset }) => queueOffset === offset) ?? []
     );
   }
 

@@ -8,6 +8,7 @@ import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { LATER } from "../../src/remoting/request.ts";
 import { logged } from "../harness/logged.ts";
+import { settled, until } from "../harness/until.ts";
 import { FakeNameServer, serve } from "./fake_name_server.ts";
 import { DEAD_ADDRESS } from "../harness/dead_address.ts";
 
@@ -151,4 +152,32 @@ test("a rejected transaction decision is logged", async () => {
   const producer = await producerOf({ a: stored });
   const notes = await logged(() => producer.sendInTransaction({ topic: "T", body: "m" }, () => "COMMIT"));
   assert.match(notes.join("\n"), /cannot send COMMIT .*not supported/);
+});
+
+test("a producer that decides registers with a new master without waiting for its next heartbeat", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const heartbeats: string[] = [];
+  const [first, second] = await Promise.all(["first", "second"].map(async (name) => {
+    const server = await serve({
+      [RequestCode.HEART_BEAT]: () => {
+        heartbeats.push(name);
+        return { code: ResponseCode.SUCCESS };
+      },
+    });
+    cleanups.push(() => server.close());
+    return `127.0.0.1:${server.port}`;
+  }));
+  const nameServer = await FakeNameServer.serve({ a: first });
+  cleanups.push(() => nameServer.server.close());
+  const producer = new Producer({ nameServers: nameServer.address, group: "g", decide: () => "COMMIT" });
+  cleanups.push(() => producer.stop());
+  await until(() => heartbeats.includes("first"));
+  // A member forgets its clients when its role changes, so the former master needs a heartbeat too.
+  for (const [name, address] of [["second", second], ["first", first]]) {
+    await settled(() => heartbeats.length);
+    heartbeats.length = 0;
+    nameServer.brokers = { a: address };
+    t.mock.timers.tick(3000);
+    await until(() => heartbeats.includes(name), 20_000);
+  }
 });

@@ -183,6 +183,29 @@ describe("SimpleConsumer", () => {
     assert.ok((await next(consumer)).attempt >= 2);
   });
 
+  test("an ack says so if the broker has ended the lease, and the others of its request count", async () => {
+    await using scene = await openScene(place);
+    await scene.send("kept");
+    const timeMs = Date.now() + 1;
+    await until(() => Date.now() > timeMs);
+    await scene.send("lost");
+    const consumer = scene.consumer({ leaseMs: 600_000 });
+    const [kept, lost] = [await next(consumer), await next(consumer)];
+    await consumer.pause();
+    await new Rmq(place.nameServers).ok(
+      "offset",
+      "reset",
+      scene.group,
+      scene.topic,
+      "--to",
+      `@${timeMs}`,
+      "-y",
+    );
+    await Promise.all([kept.ack(), assert.rejects(lost.ack(), LeaseLostError)]);
+    await consumer.resume();
+    assert.deepEqual(await ackNext(consumer, 1), ["lost"]);
+  });
+
   test("the group's retries apply, also to attempts that ended without a decision", async () => {
     await using scene = await openScene(place);
     await new Rmq(place.nameServers).ok(

@@ -4,7 +4,12 @@
  * A late one, for a message that is being retried, succeeds and changes nothing. [RMQ AckMessageProcessor]
  */
 import type { Clock } from "../../base/loop/clock.ts";
-import { type BatchAck, decodeBatchAckRequest } from "../../protocol/bodies/batch_ack.ts";
+import {
+  type BatchAck,
+  decodeBatchAckRequest,
+  encodeLateAcks,
+  type LateAck,
+} from "../../protocol/bodies/batch_ack.ts";
 import type { PoppedBatch } from "../../protocol/bodies/check_point.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
@@ -39,11 +44,13 @@ export interface PopAckOptions {
 export type AckRequest = Omit<HeaderOf<typeof ackRequest>, "extraInfo"> & LeaseExtras & {
   extraInfo: AnyReceipt;
 };
-export type BatchAcks = ReturnType<typeof decodeBatchAckRequest> & Pick<LeaseExtras, "receiver">;
+export type BatchAcks =
+  & ReturnType<typeof decodeBatchAckRequest>
+  & Pick<LeaseExtras, "receiver" | "rejectsLate">;
 
 export function popAckHandlers(
   ack: Operation<AckRequest, void>,
-  batchAck: Operation<BatchAcks, void>,
+  batchAck: Operation<BatchAcks, readonly LateAck[]>,
 ): [number, Handler][] {
   return [
     [RequestCode.ACK_MESSAGE, handlerOf(withExtras(ackRequest), ack, encodeSuccess)],
@@ -52,7 +59,11 @@ export function popAckHandlers(
       if (batch === null || batch.acks.length === 0) return { code: ResponseCode.NO_MESSAGE };
       batchAck(
         { ...batch, ...batchAckExtras.decode(request.fields) },
-        new RequestCall(request, encodeSuccess),
+        new RequestCall(
+          request,
+          (late) =>
+            late.length === 0 ? encodeSuccess() : { code: ResponseCode.SUCCESS, body: encodeLateAcks(late) },
+        ),
       );
       return LATER;
     }],
@@ -61,7 +72,7 @@ export function popAckHandlers(
 
 export function ack(options: PopAckOptions, message: AckRequest, call: Call<void>): void {
   const { consumerGroup, topic, queueId, extraInfo, offset, receiver } = message;
-  const { store, pop, clock } = options;
+  const { store, pop } = options;
   // As in Apache, a missing topic is reported before a receipt that can't be read.
   if (typeof extraInfo === "string") requireAckTarget(options, topic, queueId);
   const { startOffset, popTimeMs, invisibleMs, reviveQueueId, brokerName } = checkPointOf(extraInfo);
@@ -95,25 +106,35 @@ export function ack(options: PopAckOptions, message: AckRequest, call: Call<void
   }
   const isCounted = finish(options, batch, reviveQueueId, offset);
   if (!isCounted && message.rejectsLate) {
-    if (popTimeMs + invisibleMs <= clock.nowMs()) {
-      throw new ResponseError(ResponseCode.NO_MESSAGE, "it has expired");
-    }
-    if (reviveQueueId === CURSOR_REVIVE_QUEUE && isUnfinished(options, batch, offset)) {
-      throw new ResponseError(
-        ResponseCode.NO_MESSAGE,
-        "its lease is gone, and its message is delivered again",
-      );
-    }
+    const reason = whyLate(options, batch, { invisibleMs, reviveQueueId }, offset);
+    if (reason !== undefined) throw new ResponseError(ResponseCode.NO_MESSAGE, reason);
   }
   answerWhenFinal(options, call);
 }
 
-export function batchAck(options: PopAckOptions, request: BatchAcks, call: Call<void>): void {
+/** Why an ack that has finished nothing came too late; undefined if it only repeats an earlier one. */
+function whyLate(
+  options: PopAckOptions,
+  batch: PoppedBatch,
+  { invisibleMs, reviveQueueId }: Pick<BatchAck, "invisibleMs" | "reviveQueueId">,
+  offset: number,
+): string | undefined {
+  if (batch.popTimeMs + invisibleMs <= options.clock.nowMs()) return "it has expired";
+  const comesAgain = reviveQueueId === CURSOR_REVIVE_QUEUE && isUnfinished(options, batch, offset);
+  return comesAgain ? "its lease is gone, and its message is delivered again" : undefined;
+}
+
+export function batchAck(options: PopAckOptions, request: BatchAcks, outer: Call<readonly LateAck[]>): void {
+  const late: LateAck[] = [];
+  const call = { answer: () => outer.answer(late), fail: (error: unknown) => outer.fail(error) };
   let endOffset = 0;
   let problem: unknown;
-  for (const ack of request.acks) {
+  for (const [index, ack] of request.acks.entries()) {
     try {
-      endOffset = Math.max(endOffset, ackBatch(options, ack, request));
+      endOffset = Math.max(
+        endOffset,
+        ackBatch(options, ack, request, (offset) => late.push([index, offset])),
+      );
     } catch (error) {
       problem ??= error; // The remaining acks are independent of this one.
     }
@@ -137,7 +158,12 @@ export function isHeld(
 }
 
 /** @returns the end of the record in the revive log, or 0 if none was needed */
-function ackBatch(options: PopAckOptions, ack: BatchAck, { brokerName, receiver }: BatchAcks): number {
+function ackBatch(
+  options: PopAckOptions,
+  ack: BatchAck,
+  { brokerName, receiver, rejectsLate }: BatchAcks,
+  onLate: (offset: number) => void,
+): number {
   const { group, queueId, startOffset, popTimeMs, invisibleMs, reviveQueueId } = ack;
   const topic = topicOfFlag(ack.topic, group, ack.retry);
   if (topic === undefined) {
@@ -153,7 +179,10 @@ function ackBatch(options: PopAckOptions, ack: BatchAck, { brokerName, receiver 
   const batch = { topic, group, queueId, startOffset, popTimeMs, brokerName };
   if (isOfCursor(reviveQueueId)) {
     const own = { ...batch, group: options.pop.members.nameFor(group, topic, receiver) };
-    for (const offset of offsets) finish(options, own, reviveQueueId, offset);
+    for (const offset of offsets) {
+      const isCounted = finish(options, own, reviveQueueId, offset);
+      if (!isCounted && rejectsLate && whyLate(options, own, ack, offset) !== undefined) onLate(offset);
+    }
     return 0;
   }
   const { pop } = options;
@@ -212,7 +241,7 @@ function isUnfinished(
 }
 
 /** An ack that has changed nothing waits too: it may repeat one that is not durable yet. */
-function answerWhenFinal({ pop }: PopAckOptions, call: Call<void>): void {
+function answerWhenFinal({ pop }: PopAckOptions, call: Pick<Call<void>, "answer" | "fail">): void {
   pop.cursors.whenStored(true, (error) => error === undefined ? call.answer() : call.fail(error));
 }
 

@@ -2,6 +2,7 @@
 /** The operations and remoting handlers of POP consumption. */
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
+import type { LateAck } from "../../protocol/bodies/batch_ack.ts";
 import type { ChangeInvisibleTimeRequest, PopRequest } from "../../protocol/headers/pop.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import type { Handler } from "../../remoting/request.ts";
@@ -46,12 +47,12 @@ export const POPS_NOT_ON_VIP_PORT: readonly number[] = [
 export interface PopOperations {
   readonly pop: Operation<PopRequest, PopResult>;
   readonly ack: Operation<AckRequest, void>;
-  readonly batchAck: Operation<BatchAcks, void>;
+  readonly batchAck: Operation<BatchAcks, readonly LateAck[]>;
   readonly changeInvisibleTime: Operation<ChangeInvisibleTimeRequest, InvisibleTimeResult>;
 }
 
 export function popOperations(parts: PopParts): PopOperations {
-  const { reader, hold, cursors, starts, definitions, members } = parts.pop;
+  const { reader, hold, cursors, starts, definitions, members, modes } = parts.pop;
   const isPaused = () => parts.pop.isPaused;
   return {
     pop: popOperation({
@@ -69,6 +70,7 @@ export function popOperations(parts: PopParts): PopOperations {
       starts,
       definitions,
       members,
+      modes,
       isPaused,
     }),
     ack: operationOf(parts, ack),

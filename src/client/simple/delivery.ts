@@ -61,6 +61,12 @@ const DELAY: Kind = {
 };
 const decoder = new TextDecoder();
 
+/** Makes a dead letter of a message that the application must not get. */
+export function withhold(lease: Lease, around: Surroundings, problem: string): void {
+  around.report(`the message ${lease.message.messageId} becomes a dead letter`, new Error(problem));
+  void new Delivery(lease, around).deadLetter(problem);
+}
+
 export class Delivery implements Message {
   readonly topic: string;
   readonly messageId: string;
@@ -73,8 +79,9 @@ export class Delivery implements Message {
   readonly #around: Surroundings;
   #settled: Promise<void> | undefined;
 
-  constructor(lease: Lease, around: Surroundings) {
-    const { messageId, tags, properties, body, bornTimestampMs } = lease.message;
+  /** @param body unpacked, if the application gets the message */
+  constructor(lease: Lease, around: Surroundings, body = lease.message.body) {
+    const { messageId, tags, properties, bornTimestampMs } = lease.message;
     this.topic = lease.source.subscription.topic;
     this.messageId = messageId;
     this.tags = tags;

@@ -4,8 +4,8 @@ import { isBeyondLimit, isLastAttempt, limitsDeliveries } from "../../protocol/a
 import { CURSOR_REVIVE_QUEUE, type PopReceipt } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { Popped } from "../../requests/pop_api.ts";
-import { type ReceivedMessage, withPlainBody } from "../../requests/received_message.ts";
+import { fitsBatchAck, type Popped } from "../../requests/pop_api.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Source } from "./source.ts";
 
 /** The consumer does not hold the message any more, so the group gets it again. */
@@ -14,6 +14,7 @@ export class LeaseLostError extends Error {
 }
 
 export class Lease {
+  /** Its body stays compressed until the application gets it. */
   readonly message: ReceivedMessage;
   /** 1 for the first. */
   attempt: number;
@@ -34,7 +35,7 @@ export class Lease {
   #loss: LeaseLostError | undefined;
 
   constructor(readonly source: Source, { message, receipt, earlierCount }: Popped, readonly leaseMs: number) {
-    this.message = withPlainBody(message);
+    this.message = message;
     this.attempt = earlierCount + 1;
     this.endMs = performance.now() + leaseMs;
     this.#receipt = receipt;
@@ -101,9 +102,10 @@ export class Lease {
   async ack(): Promise<void> {
     if (this.#renewing !== undefined) await this.#renewing;
     const { source } = this;
-    if (performance.now() < this.endMs) return await source.ack(this.#receipt);
-    // Only a single acknowledgement tells whether it came too late.
-    await this.#persist((broker) => source.api.ack(broker, this.#receipt, { rejectsLate: true }));
+    // A broker of 0.2.0 tells only a single acknowledgement that it came too late.
+    if (performance.now() >= this.endMs || !fitsBatchAck(this.#receipt)) {
+      await this.#persist((broker) => source.api.ack(broker, this.#receipt, { rejectsLate: true }));
+    } else if (!await source.ackTogether(this.#receipt)) throw this.#ended();
   }
 
   /** @param isAttempt false if the application has not seen the message */
@@ -127,10 +129,13 @@ export class Lease {
     try {
       await this.source.persist(request);
     } catch (error) {
-      if (!hasEnded(error)) throw error;
-      this.lose("its lease has ended");
-      throw this.#loss;
+      throw hasEnded(error) ? this.#ended() : error;
     }
+  }
+
+  #ended(): LeaseLostError {
+    this.lose("its lease has ended");
+    return this.#loss!;
   }
 }
 

@@ -3,7 +3,7 @@
 import type { RemotingClient } from "../../remoting/client.ts";
 import { isWanted } from "../../requests/subscription.ts";
 import { pause } from "../reconnect_backoff.ts";
-import { Delivery, type Surroundings } from "./delivery.ts";
+import { Delivery, type Surroundings, withhold } from "./delivery.ts";
 import { Lease } from "./lease.ts";
 import { POLL_MS, PollLoops } from "./poll_loops.ts";
 import type { Source } from "./source.ts";
@@ -54,13 +54,11 @@ export class Polling {
   }
 
   #admit(lease: Lease, maxAttempts: number): void {
-    const { held, report } = this.#around;
     const { message, source } = lease;
     // Brokers compare hashes of tags, which may collide.
     if (!isWanted(message, source.subscription)) return void new Delivery(lease, this.#around).ack();
-    const problem = message.bodyProblem ?? lease.excessOver(maxAttempts);
-    if (problem === undefined) return held.add(lease);
-    report(`the message ${message.messageId} becomes a dead letter`, new Error(problem));
-    void new Delivery(lease, this.#around).deadLetter(problem);
+    const problem = lease.excessOver(maxAttempts);
+    if (problem === undefined) this.#around.held.add(lease);
+    else withhold(lease, this.#around, problem);
   }
 }

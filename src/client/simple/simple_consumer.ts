@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import { RemotingClient } from "../../remoting/client.ts";
 import { resetOffset } from "../../requests/offsets.ts";
+import { withPlainBody } from "../../requests/received_message.ts";
 import { subscriptionOf } from "../../requests/subscription.ts";
 import { EventSource } from "../events.ts";
 import { atLeast, checkOptions } from "../options.ts";
 import { abortable, pause } from "../reconnect_backoff.ts";
-import { Delivery, type Message, type Surroundings } from "./delivery.ts";
+import { Delivery, type Message, type Surroundings, withhold } from "./delivery.ts";
 import { Held } from "./held.ts";
 import type { Lease } from "./lease.ts";
 import { Membership } from "./membership.ts";
@@ -104,9 +105,11 @@ export class SimpleConsumer extends EventSource {
   }
 
   *#handOut(lease: Lease): Generator<Message, void> {
+    const { body, bodyProblem } = withPlainBody(lease.message);
+    if (bodyProblem !== undefined) return withhold(lease, this.#around, bodyProblem);
     let isLoopLeft = true;
     try {
-      yield new Delivery(lease, this.#around);
+      yield new Delivery(lease, this.#around, body);
       isLoopLeft = false;
     } finally {
       lease.isAbandoned = isLoopLeft;

@@ -12,7 +12,7 @@ import type { RemotingClient } from "../../remoting/client.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import { type AdminPeer, adminPeer, ask } from "../../requests/ask.ts";
 import { backOff, isUnavailable, NoMasterError } from "../reconnect_backoff.ts";
-import { fitsBatchAck, PopApi, type Popped, type PopQuery, type Receiver } from "../../requests/pop_api.ts";
+import { PopApi, type Popped, type PopQuery, type Receiver } from "../../requests/pop_api.ts";
 import type { Routes } from "../../requests/routes.ts";
 import type { Settings } from "./options.ts";
 
@@ -41,7 +41,7 @@ export class Source {
   readonly #settings: SourceSettings;
   readonly #stoppingSinceMs: () => number;
   /** The acknowledgements of this turn. */
-  #acks: { receipts: PopReceipt[]; sent: Promise<void> } | undefined;
+  #acks: { receipts: PopReceipt[]; late: Promise<PopReceipt[]> } | undefined;
   #groupLimit: { count: Promise<number>; askedMs: number } | undefined;
 
   constructor(
@@ -105,29 +105,33 @@ export class Source {
     );
   }
 
-  /** All acknowledgements that are made before the next pause of the program share one request. */
-  ack(receipt: PopReceipt): Promise<void> {
-    if (!fitsBatchAck(receipt)) return this.persist((broker) => this.api.ack(broker, receipt));
+  /**
+   * All acknowledgements that are made before the next pause of the program share one request.
+   * @param receipt must pass `fitsBatchAck`
+   * @returns false if it came too late to count
+   */
+  async ackTogether(receipt: PopReceipt): Promise<boolean> {
     if (this.#acks === undefined) {
       const receipts: PopReceipt[] = [];
-      const sent = setImmediate().then(() => {
+      const late = setImmediate().then(() => {
         this.#acks = undefined;
         return this.persist((broker) => this.#ackAll(broker, receipts));
       });
-      this.#acks = { receipts, sent };
+      this.#acks = { receipts, late };
     }
     this.#acks.receipts.push(receipt);
-    return this.#acks.sent;
+    return !(await this.#acks.late).includes(receipt);
   }
 
-  async #ackAll(broker: AdminPeer, receipts: readonly PopReceipt[]): Promise<void> {
+  async #ackAll(broker: AdminPeer, receipts: readonly PopReceipt[]): Promise<PopReceipt[]> {
     try {
-      await this.api.ackBatch(broker, receipts);
+      return await this.api.ackBatch(broker, receipts, { rejectsLate: true });
     } catch (error) {
       if (!(error instanceof ResponseError && error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)) {
         throw error;
       }
       await Promise.all(receipts.map((receipt) => this.api.ack(broker, receipt)));
+      return [];
     }
   }
 

@@ -36,6 +36,21 @@ export interface BatchAckRequest {
 /** The offsets of a checkpoint span no more than this; further bits are ignored. */
 export const MAX_BITS = 4096;
 
+/** An ack that has not counted: the index of its `BatchAck` in the request, and its queue offset. */
+export type LateAck = readonly [index: number, offset: number];
+
+/** rmq's body of the response: `{"late":[[0,101]]}`. */
+export function encodeLateAcks(late: readonly LateAck[]): Uint8Array {
+  return encodeJson({ late });
+}
+
+/** @throws MalformedError */
+export function decodeLateAcks(body: Uint8Array | null): LateAck[] {
+  if (!body?.length) return [];
+  return asArray(parseJsonObject(body).late).map(asArray)
+    .map(([index, offset]) => [asInteger(index, -1), asInteger(offset, -1)]);
+}
+
 /** Absent members are empty or 0. @throws MalformedError if it is not a JSON object */
 export function decodeBatchAckRequest(body: Uint8Array): BatchAckRequest {
   const object = parseJsonObject(body);

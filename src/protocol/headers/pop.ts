@@ -128,7 +128,8 @@ const extras = header({
   receiver: optional(text),
 });
 
-export const batchAckExtras = header({ receiver: optional(text) });
+/** rmq only. With `rejectsLate`, the response lists the acks that came too late to count: see `encodeLateAcks`. */
+export const batchAckExtras = header({ receiver: optional(text), rejectsLate: optional(bool) });
 
 export function withExtras<T>(base: { decode(fields: Fields | null): T; encode(values: T): Fields }) {
   return {
