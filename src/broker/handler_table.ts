@@ -16,6 +16,7 @@ import { heartbeatHandlers } from "./clients/heartbeat.ts";
 import { LockQuorum } from "./clients/lock_quorum.ts";
 import { queueLockHandlers } from "./clients/lock_requests.ts";
 import { queryAssignmentHandlers } from "./clients/query_assignment.ts";
+import { followMqadmin } from "./copies/mqadmin_sequences.ts";
 import { cloneCopies } from "./copies/clone.ts";
 import { passRetries, resetEffectHandlers, resetQueue } from "./copies/reset.ts";
 import { adminGroupHandlers } from "./groups/admin_group.ts";
@@ -29,6 +30,7 @@ import { liteHandlers, serveChildren } from "./lite/requests.ts";
 import { adminOffsetHandlers } from "./offsets/admin_offset.ts";
 import { adminResetHandlers } from "./offsets/admin_reset.ts";
 import { correctionOffsetHandlers } from "./offsets/correction_offsets.ts";
+import { FormerOffsets } from "./offsets/former_offsets.ts";
 import { consumerOffsetHandlers } from "./offsets/offset_requests.ts";
 import { queueOffsetHandlers } from "./offsets/queue_offset.ts";
 import { openOperations, type Operations } from "./operations.ts";
@@ -64,6 +66,7 @@ export function brokerDispatch(parts: BrokerParts, operations = openOperations(p
     ...unsupportedRequestHandlers(),
   ]);
   if (parts.settings().multiDispatch) serveChildren(handlers);
+  if (brokerRole !== "SLAVE") followMqadmin(parts, handlers);
   const dispatch = new Dispatch(
     parts.staticTopics.translating(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers),
   );
@@ -121,6 +124,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
     ...consumerOffsetHandlers({
       offsets: parts.offsets,
       resets: parts.resets,
+      former: new FormerOffsets(parts),
       groups: parts.groups,
       topics: parts.topics,
       settings: parts.settings,

@@ -101,7 +101,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   // Services that append messages of their own.
   const serviceStore = membership?.serviceStore ?? store;
   const targets = appendTargets(context, serviceStore, durability, route);
-  const { delay, timers, asStored } = openSchedule(context, { topics, unreadable }, targets);
+  const { delay, timers, asStored } = openSchedule(context, { topics, deletedTopics, unreadable }, targets);
   const transactionParts = {
     settings,
     files,
@@ -159,6 +159,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     clients,
     statistics,
     delay,
+    deletedTopics,
   };
   const leftovers = new Leftovers({ ...copyParts, pop });
   onStop(() => leftovers.stop());

@@ -17,6 +17,7 @@ import type { Call, Operation } from "./call.ts";
 import type { ClientIdentity } from "./clients/clients.ts";
 import { registerClient } from "./clients/heartbeat.ts";
 import { Subscription } from "./filter/subscription.ts";
+import { FormerOffsets } from "./offsets/former_offsets.ts";
 import { orderForFifo } from "./groups/fifo_groups.ts";
 import { type LiteOperations, withLiteOperations } from "./lite/requests.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
@@ -166,6 +167,7 @@ export function openOperations(parts: BrokerParts): Operations {
       groups,
       statistics,
       retentions: parts.retentions,
+      deletedTopics: parts.deletedTopics,
       storeHost,
       delayLevelCount,
       settings,
@@ -188,6 +190,8 @@ export function openOperations(parts: BrokerParts): Operations {
       topics,
       groups,
       offsets: parts.offsets,
+      former: new FormerOffsets(parts),
+      deletedTopics: parts.deletedTopics,
       hold: parts.hold,
       rules: parts.rules,
       coldReads: parts.coldReads,
@@ -222,11 +226,11 @@ function notingReads(operations: Operations, { leftovers }: BrokerParts): Operat
   return {
     ...operations,
     pull(query, call, isLite) {
-      leftovers.note(query.consumerGroup, query.topic, "pulled");
+      leftovers.notePull(query);
       operations.pull(query, call, isLite);
     },
     pop(query, call) {
-      leftovers.note(query.consumerGroup, query.topic, "popped");
+      leftovers.notePop(query);
       operations.pop(query, call);
     },
   };

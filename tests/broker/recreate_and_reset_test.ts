@@ -208,6 +208,56 @@ for (const isHeld of [false, true]) {
   });
 }
 
+for (const event of ["a second deletion", "a restart", "its heartbeat"]) {
+  for (const first of ["pulls", "commits"]) {
+    test(`a consumer that ${first} its old offset after ${event} starts at the first message`, async () => {
+      const { broker: before, ask, makeAndSend, restartAfterKill } = await started();
+      if (event !== "its heartbeat") await pulling(before);
+      await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
+      if (event === "a second deletion") await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
+      await makeAndSend();
+      await makeAndSend();
+      const broker = event === "a restart" ? (await restartAfterKill())! : before;
+      if (first === "commits") {
+        await broker.ask({
+          code: RequestCode.UPDATE_CONSUMER_OFFSET,
+          fields: { ...POSITION, commitOffset: "1" },
+        });
+        assert.equal((await broker.ask(QUERY))?.fields?.offset, "0");
+      }
+      const pull = await pulling(broker);
+      assert.deepEqual(await pull("1"), [ResponseCode.PULL_OFFSET_MOVED, "0"]);
+      assert.deepEqual(await pull("0"), [ResponseCode.SUCCESS, "2"]);
+      await broker.stop();
+    });
+  }
+}
+
+test("a consumer that asks for its offset in a recreated topic may start anywhere", async () => {
+  const { broker, ask, makeAndSend } = await started();
+  await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
+  await makeAndSend();
+  await makeAndSend();
+  const pull = await pulling(broker);
+  await broker.ask({ code: QUERY.code, fields: POSITION });
+  assert.deepEqual(await pull("1"), [ResponseCode.SUCCESS, "2"]);
+  await broker.stop();
+});
+
+test("a commit beyond the end of a recreated topic is ignored", async () => {
+  const { broker, ask, makeAndSend } = await started();
+  const pull = await pulling(broker);
+  await ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic: "T" });
+  await makeAndSend();
+  await pull("0");
+  // A lite pull consumer repeats its old commit until the application has polled a new message.
+  for (const commitOffset of ["0", "7"]) {
+    await ask(RequestCode.UPDATE_CONSUMER_OFFSET, { ...POSITION, commitOffset });
+  }
+  assert.equal((await broker.ask(QUERY))?.fields?.offset, "0");
+  await broker.stop();
+});
+
 test("each broadcast client starts at the first message of a recreated topic", async () => {
   const { broker, ask, makeAndSend } = await started();
   const clients = [await pulling(broker, "BROADCASTING"), await pulling(broker, "BROADCASTING")];

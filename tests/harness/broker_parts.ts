@@ -173,7 +173,11 @@ export class BrokerParts {
     const unreadable = this.unreadable = new UnreadablePlaces({ ...settings, files, clock, store });
     const targets = appendTargets(context, store, durability, () => Promise.resolve(undefined));
     const withSmallWheel = { ...targets, timers: { ...targets.timers, slotCount: TIMER_SLOTS } };
-    const { delay, timers, asStored } = openSchedule(context, { topics, unreadable }, withSmallWheel);
+    const { delay, timers, asStored } = openSchedule(context, {
+      topics,
+      deletedTopics: { ends: new Map() },
+      unreadable,
+    }, withSmallWheel);
     this.delay = delay;
     this.timers = timers;
     const timed = (draft: MessageDraft) => this.timers.draftFor(draft);

@@ -9,11 +9,14 @@
 import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../base/loop/clock.ts";
 import { Slices } from "../../base/loop/slices.ts";
+import type { PopRequest } from "../../protocol/headers/pop.ts";
+import type { PullRequest } from "../../protocol/headers/pull.ts";
 import { popRetryTopicsOf } from "../../protocol/message/copies.ts";
 import { isRetryTopic, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { MessageIllegalError } from "../../store/types.ts";
 import { appendDeadLetter } from "../send/send_back.ts";
 import type { CopyParts } from "./parts.ts";
+import { Replays } from "./replays.ts";
 import { storeForPops, storeForPulls } from "./store_copy.ts";
 import { copiesIn, type Copy, pass, type Unfinished, unfinishedRetries } from "./unfinished.ts";
 
@@ -31,6 +34,7 @@ interface Requests {
 
 export class Leftovers {
   readonly #parts: CopyParts;
+  readonly #replays: Replays;
   #requests = new Map<string, Requests>();
   /** Set from the first request of a period until that period has been examined. */
   #timer: Timer | undefined;
@@ -38,6 +42,7 @@ export class Leftovers {
 
   constructor(parts: CopyParts) {
     this.#parts = parts;
+    this.#replays = new Replays(parts);
   }
 
   start(): void {
@@ -49,8 +54,16 @@ export class Leftovers {
     this.#timer?.cancel();
   }
 
-  /** Notes a pull or a pop. */
-  note(group: string, topic: string, way: keyof Requests): void {
+  notePull(pull: PullRequest): void {
+    this.#replays.notePull(pull);
+    this.#note(pull.consumerGroup, pull.topic, "pulled");
+  }
+
+  notePop({ consumerGroup, topic }: PopRequest): void {
+    this.#note(consumerGroup, topic, "popped");
+  }
+
+  #note(group: string, topic: string, way: keyof Requests): void {
     let requests = this.#requests.get(group);
     if (requests?.[way].has(topic)) return;
     const { groups, topics, clock } = this.#parts;
@@ -85,11 +98,25 @@ export class Leftovers {
 
   async #moveToPulls(group: string, { pulled, popped }: Requests): Promise<void> {
     const parts = this.#parts;
-    if (parts.clients.subscription(group, retryTopicOf(group)) === undefined) return;
+    const online = parts.clients.consumerGroup(group);
+    const readsRetries = online?.subscription(retryTopicOf(group)) !== undefined;
+    if (!readsRetries && !(online?.isActive && !online.isBroadcast)) return;
     for (const topic of pulled.difference(popped)) {
-      for (const queue of unfinishedRetries(parts, group, popRetryTopicsOf(topic, group))) {
-        await this.#move(queue, ({ record }) => storeForPulls(parts, group, topic, record));
-      }
+      const retries = unfinishedRetries(parts, group, popRetryTopicsOf(topic, group));
+      if (readsRetries) {
+        for (const queue of retries) {
+          await this.#move(queue, ({ record }) => storeForPulls(parts, group, topic, record));
+        }
+      } else await this.#replay(group, topic, retries);
+    }
+  }
+
+  async #replay(group: string, topic: string, retries: readonly Unfinished[]): Promise<void> {
+    for (const queue of await this.#replays.advance(group, topic, retries)) {
+      await this.#move(queue, (copy) => {
+        if (this.#replays.originalOf(copy) !== undefined) return;
+        this.#giveUp(group, copy, "its group reads no retry topic, and its original can't be read again");
+      });
     }
   }
 

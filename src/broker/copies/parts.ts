@@ -13,6 +13,7 @@ import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
 import type { DelayDelivery } from "../schedule/delay_delivery.ts";
 import type { Statistics } from "../stats/statistics.ts";
+import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
 
 export interface CopyParts {
@@ -20,6 +21,7 @@ export interface CopyParts {
   readonly store: MessageStore;
   readonly storeHost: StoredHost;
   readonly topics: Topics;
+  readonly deletedTopics: Pick<DeletedTopics, "ends">;
   readonly groups: Groups;
   readonly offsets: ConsumerOffsets;
   readonly clients: Clients;

@@ -7,9 +7,11 @@ import { draftOfRecord } from "../../store/record_draft.ts";
 import { ensureTopic } from "../send/send_back.ts";
 import type { CopyParts } from "./parts.ts";
 
+type StoringParts = Pick<CopyParts, "clock" | "store" | "storeHost" | "topics" | "statistics" | "pop">;
+
 /** @param topic the original's @throws NoRetryTopicError, StoreRefusedError, MessageIllegalError */
 export function storeForPops(
-  { pop, clock }: CopyParts,
+  { pop, clock }: StoringParts,
   group: string,
   topic: string,
   copy: MessageRecord,
@@ -27,7 +29,7 @@ export function storeForPops(
  * @throws ResponseError, StoreRefusedError, MessageIllegalError
  */
 export function storeForPulls(
-  parts: CopyParts,
+  parts: StoringParts,
   group: string,
   topic: string | undefined,
   copy: MessageRecord,
@@ -44,7 +46,7 @@ export function storeForPulls(
 
 /** @param countedIn the topic whose statistics count it @throws StoreRefusedError, MessageIllegalError */
 export function appendCopy(
-  { store, statistics, storeHost }: CopyParts,
+  { store, statistics, storeHost }: StoringParts,
   record: MessageRecord,
   topic: string,
   propertyMap: ReadonlyMap<string, string>,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The copies that a group has not finished, queue by queue. */
 import { Slices } from "../../base/loop/slices.ts";
-import { originOfRecord } from "../../protocol/message/copies.ts";
+import { originOfRecord, wasDeleted } from "../../protocol/message/copies.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
@@ -53,11 +53,13 @@ export function countOf({ pending, next, end }: Unfinished): number {
   return pending.length + end - next;
 }
 
-/** The group's copies in the order of their queue, without expired ones. Rejects with read errors. */
+/** The group's copies in the order of their queue, without expired and deleted ones. Rejects with read errors. */
 export async function* copiesIn(parts: CopyParts, queue: Unfinished): AsyncGenerator<Copy> {
   const { group } = queue;
   const slices = new Slices(parts.clock);
   for await (const record of recordsIn(parts, queue)) {
+    if (slices.isOver) await slices.pause();
+    if (wasDeleted(record, parts.deletedTopics.ends)) continue;
     const properties = parseProperties(record.properties);
     const origin = normalTopicOf(record.topic, group);
     if (origin === record.topic) {
@@ -67,7 +69,6 @@ export async function* copiesIn(parts: CopyParts, queue: Unfinished): AsyncGener
     } else if (!parts.pop.retries.isForeign(record.topic, group, properties)) {
       yield { record, properties, origin };
     }
-    if (slices.isOver) await slices.pause();
   }
 }
 

@@ -19,6 +19,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import type { ConsumerOffsets } from "./consumer_offsets.ts";
+import type { FormerOffsets } from "./former_offsets.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { OffsetResets } from "./offset_resets.ts";
 import type { Topics } from "../topics/topics.ts";
@@ -29,6 +30,7 @@ export interface ConsumerOffsetOptions {
     "commit" | "advance" | "query" | "queuesOf" | "pendingReset" | "takeReset" | "noteFollowed"
   >;
   readonly resets: Pick<OffsetResets, "isUnknownTo">;
+  readonly former?: FormerOffsets;
   readonly groups: Pick<Groups, "has" | "find">;
   readonly topics: Pick<Topics, "get">;
   /** 0 for an unknown queue. */
@@ -72,6 +74,7 @@ function handleQuery(options: ConsumerOffsetOptions, request: Request): Response
   if (setZeroIfNotFound === false) {
     throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored (setZeroIfNotFound=false)");
   }
+  options.former?.onQuery(consumerGroup, topic, queueId);
   const minOffset = options.minOffset(topic, queueId);
   if (minOffset <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
   const maxOffset = options.maxOffset(topic, queueId);
@@ -103,6 +106,7 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
   }
   if (queueId === undefined) throw invalid(`QueueId is null, topic is ${topic}`);
   if (commitOffset === undefined) throw invalid(`Offset is null, topic is ${topic}`);
+  if (knownVersion === undefined) options.former?.onUse(consumerGroup, topic, queueId, commitOffset);
   const reset = options.offsets.pendingReset(consumerGroup, topic, queueId);
   const isPending = options.settings().serverSideResetOffset && reset !== undefined;
   if (knownVersion !== undefined) {
@@ -119,6 +123,9 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
   }
   if (!isQueueOf(config, queueId) && !options.offsets.queuesOf(consumerGroup, topic)?.has(queueId)) {
     throw invalid(`the topic ${topic} has no queue ${queueId}`);
+  }
+  if (options.former?.isBeyondEnd(topic, queueId, commitOffset)) {
+    return { ...OK, remark: "the offset is beyond the end of a topic that was recreated" };
   }
   // The group may have advanced here during the slave's handover.
   if (knownVersion !== undefined) options.offsets.advance(consumerGroup, topic, queueId, commitOffset);

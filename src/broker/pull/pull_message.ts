@@ -18,10 +18,13 @@ import { allowedCount, type Call, handlerOf, resume } from "../call.ts";
 import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
+import type { FormerOffsets } from "../offsets/former_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
+import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";
 import type { ColdReads } from "./cold_reads.ts";
+import { withoutDeletedRetries } from "./deleted_retries.ts";
 import type { HeldPull } from "./pull_hold.ts";
 import type { ReadRules } from "./read_rules.ts";
 
@@ -53,6 +56,8 @@ export interface PullOptions {
   /** The filter of a subscription. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
   filterOf: (group: string, topic: string, subscription: Wanted) => MessageFilter | undefined;
   offsets: Pick<ConsumerOffsets, "commit" | "notePulled" | "resetForPull">;
+  former?: Pick<FormerOffsets, "onUse">;
+  deletedTopics?: Pick<DeletedTopics, "ends">;
   hold: { hold(pull: HeldPull): void; readonly count: number };
   /** Whether this broker serves reads now, and which broker the client should read next. */
   rules: Pick<ReadRules, "requireReadable" | "suggestedBroker" | "leavesOffset">;
@@ -189,6 +194,7 @@ class Pull implements HeldPull {
       this.#filter = this.#options.filterOf(consumerGroup, topic, this.#subscription());
       const group = this.#options.online(consumerGroup);
       const id = this.#hasWaited ? undefined : this.connection.id;
+      this.#options.former?.onUse(consumerGroup, topic, queueId, queueOffset);
       const reset = this.#options.offsets.resetForPull(consumerGroup, topic, queueId, queueOffset, id) ??
         group?.takeBroadcastReset(this.connection, topic, queueId, queueOffset);
       if (reset !== undefined) return this.#answerReset(config, reset);
@@ -332,9 +338,12 @@ class Pull implements HeldPull {
     throw new ResponseError(ResponseCode.SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
   }
 
-  #answer(config: TopicConfig, result: GetResult): void {
+  #answer(config: TopicConfig, read: GetResult): void {
     const { consumerGroup, topic, queueId, queueOffset } = this.#header;
-    const { offsets, statistics } = this.#options;
+    const { offsets, statistics, deletedTopics } = this.#options;
+    const result = deletedTopics === undefined
+      ? read
+      : withoutDeletedRetries(topic, read, deletedTopics.ends);
     if (this.#options.rules.leavesOffset(result.status)) return this.#answerLacking(config, result);
     if (this.#isCold) this.#options.coldReads!.onRead(consumerGroup, result.byteCount);
     const code = codeOf(result.status, queueOffset);

@@ -62,6 +62,8 @@ export interface DelayDeliveryOptions {
   unreadable: Pick<UnreadablePlaces, "watch">;
   /** Stores a message that is due. @throws StoreRefusedError, MessageIllegalError */
   append: (draft: MessageDraft) => Appended;
+  /** Whether a message is a retry whose group or topic was deleted while it waited. */
+  isDropped?: (message: MessageRecord) => boolean;
   delayLevelsMs: readonly number[];
   delayOffsetFlushIntervalMs: number;
 }
@@ -385,6 +387,7 @@ class Level {
   /** Stores the copy of the message at `#nextOffset`. @throws if the store can't accept it now */
   #deliver(message: MessageRecord | undefined): void {
     const offset = this.#nextOffset;
+    if (message !== undefined && this.#options.isDropped?.(message)) return this.#skip();
     const draft = message && restore(message);
     if (draft === undefined) {
       logger.warn("delay level {level}: skipping the message at {offset}: unreadable or no destination", {

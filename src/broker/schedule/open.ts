@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
+import { wasDeleted } from "../../protocol/message/copies.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import type { AppendTarget } from "../durability/open.ts";
 import { JsonFile } from "../state/json_file.ts";
 import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import type { BrokerContext } from "../context.ts";
+import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { DelayDelivery } from "./delay_delivery.ts";
 import { withDelay } from "./delay_levels.ts";
@@ -20,7 +22,11 @@ export interface Schedule {
 
 export function openSchedule(
   context: BrokerContext,
-  { topics, unreadable }: { topics: Topics; unreadable: UnreadablePlaces },
+  { topics, deletedTopics, unreadable }: {
+    topics: Topics;
+    deletedTopics: Pick<DeletedTopics, "ends">;
+    unreadable: UnreadablePlaces;
+  },
   targets: Record<"delay" | "timers", AppendTarget>,
 ): Schedule {
   const { files, clock, settings, onStop } = context;
@@ -33,6 +39,7 @@ export function openSchedule(
     clock,
     unreadable,
     append: (draft) => due.append(targets.delay.store, draft),
+    isDropped: (message) => wasDeleted(message, deletedTopics.ends),
     file: new JsonFile(files, clock, join(context.directory, "delayOffset.json")),
   });
   onStop(() => delay.stop());

@@ -9,6 +9,7 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import { type SendBackRequest, sendBackRequest } from "../../protocol/headers/send.ts";
 import { parentOrSelf } from "../../protocol/lite.ts";
+import { wasDeleted } from "../../protocol/message/copies.ts";
 import { isIdOf, offsetMessageId } from "../../protocol/message/message_id.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
@@ -16,6 +17,7 @@ import {
   DEAD_LETTER_CAUSE,
   dlqTopicOf,
   isCopyTopic,
+  normalTopicOf,
   retryTopicOf,
 } from "../../protocol/message/retry_topic.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
@@ -33,6 +35,7 @@ import { mapStoreErrors, statusName } from "../durability/put_outcome.ts";
 import type { Groups } from "../groups/groups.ts";
 import { withDelay } from "../schedule/delay_levels.ts";
 import type { Statistics } from "../stats/statistics.ts";
+import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { fittedDeadLetter, fittedRetry } from "./property_room.ts";
 import { withOriginalsExpiry } from "../retention/expiry.ts";
@@ -46,9 +49,10 @@ export interface SendBackOptions {
   groups: Pick<Groups, "find">;
   statistics: Pick<Statistics, "onStored" | "onSentBack" | "onDeadLetter">;
   retentions?: Pick<RetentionRules, "msOf">;
+  deletedTopics?: Pick<DeletedTopics, "ends">;
   storeHost: StoredHost;
   delayLevelCount: number;
-  settings: () => Pick<BrokerSettings, "brokerPermission" | "authorizationEnabled" | "aclEnable">;
+  settings: () => Pick<BrokerSettings, "brokerPermission">;
 }
 
 /** The first retry waits at this level, each further one at the next. */
@@ -96,6 +100,10 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
   const max = back.maxReconsumeTimes ?? group.retryMaxTimes;
   // Without retry queues, Apache reports success and drops the message.
   const mayRetry = message.reconsumeTimes < max && back.delayLevel >= 0 && group.retryQueueNums > 0;
+  // The consumer had the message in hand when its topic was deleted.
+  if (mayRetry && options.deletedTopics && wasDeleted(message, options.deletedTopics.ends)) {
+    return call.answer();
+  }
   const retried = mayRetry ? fittedRetry(retry(options, back, message, group)) : undefined;
   const isDead = retried === undefined;
   if (mayRetry && isDead) {
@@ -117,7 +125,7 @@ function sendBack(options: SendBackOptions, back: SendBackRequest, call: Call<vo
 }
 
 /** What a dead letter needs of a broker. */
-export type DeadLetterOptions = Pick<SendBackOptions, "topics" | "statistics" | "storeHost" | "settings"> & {
+export type DeadLetterOptions = Pick<SendBackOptions, "topics" | "statistics" | "storeHost"> & {
   store: Pick<MessageStore, "append">;
 };
 
@@ -201,13 +209,14 @@ export function ensureTopic(
 /** The message's properties, plus its original topic and id. */
 function propertiesOf(options: DeadLetterOptions, message: MessageRecord): Map<string, string> {
   const propertyMap = parseProperties(message.properties);
-  const { authorizationEnabled, aclEnable } = options.settings();
-  const topic = parentOrSelf(message.topic);
-  // These two decide who may read the copy, so what a producer has set does not count.
-  if ((authorizationEnabled || aclEnable) && !isCopyTopic(message.topic)) {
-    propertyMap.delete(Property.ORIGIN_GROUP);
-    propertyMap.set(Property.RETRY_TOPIC, topic);
-  } else if (!propertyMap.has(Property.RETRY_TOPIC)) propertyMap.set(Property.RETRY_TOPIC, topic);
+  // These two decide who may read the copy, how long it lasts and where it is resent. An application that forwards
+  // a message may have copied them from another.
+  if (!isCopyTopic(message.topic)) propertyMap.delete(Property.ORIGIN_GROUP);
+  const popGroup = propertyMap.get(Property.ORIGIN_GROUP);
+  const received = popGroup === undefined ? message.topic : normalTopicOf(message.topic, popGroup);
+  if (!isCopyTopic(received) || !propertyMap.has(Property.RETRY_TOPIC)) {
+    propertyMap.set(Property.RETRY_TOPIC, parentOrSelf(message.topic));
+  }
   if (!propertyMap.has(Property.ORIGIN_MESSAGE_ID)) {
     propertyMap.set(Property.ORIGIN_MESSAGE_ID, offsetMessageId(options.storeHost, message.physicalOffset));
   }

@@ -6,12 +6,14 @@
 import { groupOfName } from "../broadcast.ts";
 import { liteAddresseeOf, parentOrSelf } from "../lite.ts";
 import { isWaitingTopic } from "../topic_rules.ts";
-import { Property } from "./properties.ts";
+import { parseProperties, Property } from "./properties.ts";
+import type { MessageRecord } from "./record.ts";
 import { ORIGIN_STORE_TIME } from "./reserved_properties.ts";
 import {
   DLQ_PREFIX,
   isCopyTopic,
   isDlqTopic,
+  isRetryTopic,
   letterOriginOf,
   normalTopicOf,
   popRetryTopicV1,
@@ -31,9 +33,7 @@ export interface Origin {
 
 /** @param storedTopic may be one in which the record waits for its delivery time */
 export function originOfRecord(storedTopic: string, properties: Properties): Origin {
-  const topic = isWaitingTopic(storedTopic)
-    ? properties.get(Property.REAL_TOPIC) ?? storedTopic
-    : storedTopic;
+  const topic = destinationOf(storedTopic, properties);
   const addressee = liteAddresseeOf(topic, properties);
   if (addressee !== undefined) return { origin: parentOrSelf(topic), group: addressee };
   if (!isCopyTopic(topic)) return { origin: topic, group: undefined };
@@ -43,6 +43,24 @@ export function originOfRecord(storedTopic: string, properties: Properties): Ori
   }
   const group = topic.slice((isDlqTopic(topic) ? DLQ_PREFIX : RETRY_PREFIX).length);
   return { origin: letterOriginOf(properties, group) ?? topic, group };
+}
+
+function destinationOf(storedTopic: string, properties: Properties): string {
+  return isWaitingTopic(storedTopic) ? properties.get(Property.REAL_TOPIC) ?? storedTopic : storedTopic;
+}
+
+/**
+ * Whether a deletion after the record was stored has ended it: that of its topic, or for a retry also that of its
+ * original's. A dead letter outlives its original's topic, and a delayed original is delivered as at Apache.
+ * @param deletionEnds the end of the log at each topic's last deletion
+ */
+export function wasDeleted(record: MessageRecord, deletionEnds: ReadonlyMap<string, number>): boolean {
+  if (deletionEnds.size === 0) return false;
+  const isDeletedSince = (topic: string) => (deletionEnds.get(topic) ?? 0) > record.physicalOffset;
+  const properties = parseProperties(record.properties);
+  const topic = destinationOf(record.topic, properties);
+  if (!isRetryTopic(topic)) return isDeletedSince(record.topic);
+  return isDeletedSince(topic) || isDeletedSince(originOfRecord(topic, properties).origin);
 }
 
 /**

@@ -2,6 +2,8 @@
 /** What resets, clones, changes of mode and deletions do with a group's retries and resent dead letters. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { originOfRecord } from "../../../src/protocol/message/copies.ts";
+import { parseProperties } from "../../../src/protocol/message/properties.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
@@ -134,6 +136,24 @@ describe("a clone", () => {
     assert.equal((await a.rmq.json("group", "lag", "clone")).lag, 0);
   });
 
+  test("by Apache's mqadmin, which only commits offsets, gets the retries once", async () => {
+    await a.create("stock");
+    await a.rmq.ok("group", "create", "stockClone");
+    await a.failPopped("stock", ["retry"]);
+    await a.requests.ask(RequestCode.GET_CONSUME_STATS, { consumerGroup: "stock" });
+    for (
+      const [topic, commitOffset] of [["%RETRY%stock_stock", "0"], ["stock", "1"], [
+        "%RETRY%stock_stock",
+        "0",
+      ]]
+    ) {
+      const position = { consumerGroup: "stockClone", topic, queueId: "0", commitOffset };
+      await a.requests.ask(RequestCode.UPDATE_CONSUMER_OFFSET, position);
+    }
+    for (const group of ["stockClone", "stock"]) assert.deepEqual(await a.drain("stock", group), ["retry"]);
+    assert.equal((await a.rmq.json("group", "lag", "stockClone")).lag, 0);
+  });
+
   test("of a group that pulls gets the retries of the topic, also those that wait out their delay", async () => {
     await a.create("pulled");
     await a.create("other");
@@ -158,12 +178,27 @@ describe("a group that changes its way to consume", () => {
     await eventually(async () => (await a.rmq.json("group", "lag", "toPull")).lag === 0);
   });
 
+  test("is rewound to the originals of its retries if it reads no retry topic", async () => {
+    await a.create("toLite");
+    await a.requests.send("toLite", ["done"]);
+    await a.drain("toLite");
+    await a.failPopped("toLite", ["failed", "failed twice"]);
+    await a.requests.changeInvisibleTime(
+      (await a.pop("toLite", "toLite", { maxMsgNums: "1" }))[0],
+      "toLite",
+      0,
+    );
+    await a.requests.send("%RETRY%toLite_toLite", ["without an original"]);
+    await eventually(async () => await a.storedCount("%RETRY%toLite_toLite") === 4);
+    await a.rmq.ok("group", "mode", "toLite", "toLite", "pull");
+    assert.deepEqual(await a.pullLite("toLite"), ["failed", "failed twice"]);
+    assert.equal(await a.storedCount("%DLQ%toLite"), 1);
+  });
+
   test("pops the retries that it has left as a group that pulls", async () => {
     await a.create("toPop");
-    await a.create("gone");
-    await a.sendBack("gone", ["orphan"], 1, "toPop");
     await a.sendBack("toPop", ["x", "y"], 1);
-    await a.rmq.ok("topic", "delete", "gone", "-y");
+    await a.requests.send("%RETRY%toPop", ["orphan"], { RETRY_TOPIC: "elsewhere" });
     assert.deepEqual(await a.drainUntil(2, "toPop"), ["x", "y"]);
     await eventually(async () => (await a.rmq.json("group", "lag", "toPop")).lag === 0);
     assert.equal(await a.storedCount("%DLQ%toPop"), 1);
@@ -205,7 +240,28 @@ describe("a group that changes its way to consume", () => {
   });
 });
 
+test("the copies of a forwarded message name its own topic, whatever its properties say", async () => {
+  await a.create("forwarded");
+  const foreign = { RETRY_TOPIC: "elsewhere" };
+  await a.requests.send("forwarded", ["popped"], foreign);
+  await a.requests.changeInvisibleTime((await a.pop("forwarded"))[0], "forwarded", 0);
+  await eventually(async () => await a.storedCount("%RETRY%forwarded_forwarded") === 1);
+  const [{ physicalOffset }] = await a.recordsOf("%RETRY%forwarded_forwarded");
+  const giveUp = { offset: String(physicalOffset), group: "forwarded", delayLevel: "-1", unitMode: "false" };
+  await a.requests.ask(RequestCode.CONSUMER_SEND_MSG_BACK, giveUp);
+  await a.rmq.ok("group", "create", "forwardedPulls");
+  await a.sendBack("forwarded", ["pulled"], 1, "forwardedPulls", foreign);
+  await eventually(async () => await a.storedCount("%RETRY%forwardedPulls") === 1);
+  const copies = [...await a.recordsOf("%DLQ%forwarded"), ...await a.recordsOf("%RETRY%forwardedPulls")];
+  assert.deepEqual(
+    copies.map(({ topic, properties }) => originOfRecord(topic, parseProperties(properties)).origin),
+    ["forwarded", "forwarded"],
+  );
+});
+
 describe("a deletion", () => {
+  const bodiesIn = async (topic: string) =>
+    (await a.recordsOf(topic)).map(({ body }) => new TextDecoder().decode(body));
   const exists = async (topic: string) =>
     (await a.requests.ask(RequestCode.GET_TOPIC_CONFIG, { topic })).code === ResponseCode.SUCCESS;
 
@@ -232,6 +288,52 @@ describe("a deletion", () => {
       assert.equal(await a.storedCount(`%RETRY%${other}`), 2);
     });
   }
+
+  for (const hasNamesake of [false, true]) {
+    test(`by Apache's mqadmin of a group that ${hasNamesake ? "exists" : "is unknown"} leaves another's POP retries`, async () => {
+      const name = `twin${hasNamesake}`;
+      const [groupName, topic] = [`${name}_${name}`, `%RETRY%${name}_${name}`];
+      await a.create(name);
+      await a.failPopped(name, ["popped"]);
+      if (hasNamesake) await a.rmq.ok("group", "create", groupName);
+      await a.requests.ask(RequestCode.DELETE_SUBSCRIPTIONGROUP, { groupName, cleanOffset: "false" });
+      assert.equal(
+        (await a.requests.ask(RequestCode.DELETE_TOPIC_IN_BROKER, { topic })).code,
+        ResponseCode.SUCCESS,
+      );
+      assert.deepEqual(await a.drain(name), ["popped"]);
+      await a.rmq.ok("topic", "delete", topic, "-y");
+      assert.equal(await exists(topic), false);
+    });
+  }
+
+  test("of a topic drops its retries in groups that pull, wherever they are", async () => {
+    for (const name of ["left", "stays"]) await a.create(name);
+    await a.sendBack("left", ["due"], 1, "stays");
+    await eventually(async () => await a.storedCount("%RETRY%stays") === 1);
+    await a.sendBack("left", ["delayed"], 1, "stays");
+    const [{ physicalOffset }] = await a.recordsOf("left");
+    await a.rmq.ok("topic", "delete", "left", "-y");
+    await a.rmq.ok("topic", "create", "left", "-q", "1");
+    const inHand = { offset: String(physicalOffset), group: "stays", delayLevel: "1", unitMode: "false" };
+    assert.equal(
+      (await a.requests.ask(RequestCode.CONSUMER_SEND_MSG_BACK, inHand)).code,
+      ResponseCode.SUCCESS,
+    );
+    await a.sendBack("left", ["new"], 1, "stays");
+    await eventually(async () => (await bodiesIn("%RETRY%stays")).includes("new"));
+    assert.deepEqual(await a.pull(1, "stays"), ["left new"]);
+  });
+
+  test("of a group drops the retries that wait out their delay", async () => {
+    await a.create("again");
+    await a.sendBack("again", ["old"], 1);
+    await a.rmq.ok("group", "delete", "again", "-y");
+    await a.rmq.ok("group", "create", "again");
+    await a.sendBack("again", ["newer"], 1);
+    await eventually(async () => (await bodiesIn("%RETRY%again")).includes("newer"));
+    assert.deepEqual(await bodiesIn("%RETRY%again"), ["newer"]);
+  });
 
   test("of a group leaves another's POP retries in its retry topic, and gives its own to nobody", async () => {
     await a.create("pops");

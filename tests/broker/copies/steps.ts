@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Makes retries and resent dead letters on a running broker, and consumes what is left. */
 import { Buffer } from "node:buffer";
+import { setTimeout } from "node:timers/promises";
+import { decodeConsumeStats } from "../../../src/protocol/bodies/consume_stats.ts";
+import type { MessageRecord } from "../../../src/protocol/message/record.ts";
 import { Consumer } from "../../../src/client/consumer.ts";
 import { decodeRecords } from "../../../src/protocol/message/records.ts";
 import { pullCommand } from "../../harness/requests.ts";
@@ -73,9 +76,15 @@ export class Copies {
    * Sends messages, which the group passes after it has sent them back.
    * @param delayLevel -1 makes dead letters
    */
-  async sendBack(topic: string, bodies: string[], delayLevel: number, group = topic): Promise<void> {
+  async sendBack(
+    topic: string,
+    bodies: string[],
+    delayLevel: number,
+    group = topic,
+    properties: Record<string, string> = {},
+  ): Promise<void> {
     const header = { queueOffset: String(await this.storedCount(topic)) };
-    await this.requests.send(topic, bodies);
+    await this.requests.send(topic, bodies, properties);
     const pull = pullCommand({ group: "TOOLS_CONSUMER", topic, header });
     const { body } = await this.requests.ask(pull.code, pull.fields);
     for (const { physicalOffset } of decodeRecords([body!])) {
@@ -106,6 +115,44 @@ export class Copies {
     await consumer.start();
     await eventually(async () => got.length >= count).finally(() => consumer.stop());
     return got.sort();
+  }
+
+  /** The records of a queue that a pull without a filter gets. */
+  async recordsOf(topic: string): Promise<MessageRecord[]> {
+    const pull = pullCommand({ group: "TOOLS_CONSUMER", topic });
+    const { body } = await this.requests.ask(pull.code, pull.fields);
+    return decodeRecords(body === null ? [] : [body]);
+  }
+
+  /** Pulls and commits as Java's lite pull consumer does, until the group has no lag. @returns the bodies */
+  async pullLite(topic: string): Promise<string[]> {
+    const consumer = {
+      groupName: topic,
+      consumeType: "CONSUME_ACTIVELY",
+      messageModel: "CLUSTERING",
+      consumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+      subscriptionDataSet: [{ topic, subString: "*", tagsSet: [], codeSet: [], subVersion: 1 }],
+    };
+    const heartbeat = { clientID: "lite", producerDataSet: [], consumerDataSet: [consumer] };
+    await this.requests.ask(RequestCode.HEART_BEAT, {}, Buffer.from(JSON.stringify(heartbeat)));
+    const position = { consumerGroup: topic, topic, queueId: "0" };
+    let queueOffset = (await this.requests.ask(RequestCode.QUERY_CONSUMER_OFFSET, position)).fields!.offset;
+    const bodies: string[] = [];
+    await eventually(async () => {
+      const pull = pullCommand({ group: topic, topic, header: { queueOffset } });
+      const { fields, body } = await this.requests.ask(RequestCode.LITE_PULL_MESSAGE, pull.fields);
+      bodies.push(...decodeRecords(body === null ? [] : [body]).map((one) => String(Buffer.from(one.body))));
+      queueOffset = fields!.nextBeginOffset;
+      await this.requests.ask(RequestCode.UPDATE_CONSUMER_OFFSET, { ...position, commitOffset: queueOffset });
+      await setTimeout(100);
+      const { body: stats } = await this.requests.ask(RequestCode.GET_CONSUME_STATS, {
+        consumerGroup: topic,
+      });
+      return decodeConsumeStats(stats).offsetTable.every(([, one]) =>
+        one.consumerOffset === one.brokerOffset
+      );
+    });
+    return bodies;
   }
 
   close(): void {

@@ -22,9 +22,9 @@ beforeEach(() => start());
 afterEach(() => broker.close());
 
 /** Stores a message in topic T with this retry count, and returns its physical offset. */
-function stored(reconsumeTimes = 0, properties: Record<string, string> = {}): number {
+function stored(reconsumeTimes = 0, properties: Record<string, string> = {}, topic = "T"): number {
   const propertyMap = new Map(Object.entries(properties));
-  const message = draft("T", "hello", { reconsumeTimes, flag: 5, bornTimestampMs: 7, propertyMap });
+  const message = draft(topic, "hello", { reconsumeTimes, flag: 5, bornTimestampMs: 7, propertyMap });
   return broker.store.append(message).physicalOffset;
 }
 
@@ -86,7 +86,7 @@ describe("a message that is sent back", () => {
   });
 
   test("keeps its original topic and id through all retries", async () => {
-    await back(stored(1, { RETRY_TOPIC: "First", ORIGIN_MESSAGE_ID: "0A" }));
+    await back(stored(1, { RETRY_TOPIC: "First", ORIGIN_MESSAGE_ID: "0A" }, "%RETRY%g"));
     const properties = propertiesOf(await broker.last(SCHEDULE, 3));
     assert.equal(properties.RETRY_TOPIC, "First");
     assert.equal(properties.ORIGIN_MESSAGE_ID, "0A");
