@@ -27,13 +27,13 @@ import { queueKey } from "./queue_key.ts";
 import { queueOffsetsIn } from "./queue_offset.ts";
 import { withOriginalTopic } from "./record_views.ts";
 import type { Retries } from "./retries.ts";
-import { firstLease, recordsByOffset, type Taken, takesAll, Taking } from "./taking.ts";
+import { firstLease, placedRecords, recordsByOffset, type Taken, takesAll, Taking } from "./taking.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
 export interface PopReaderOptions {
   store: ReadableQueues;
-  offsets: Pick<ConsumerOffsets, "commit" | "takeReset">;
+  offsets: Pick<ConsumerOffsets, "commit" | "takeReset" | "pendingReset">;
   cursors: Cursors;
   retries: Pick<Retries, "isForeign">;
   lone: Pick<LoneDeliveries, "isOnTrial">;
@@ -85,6 +85,10 @@ export class PopReader {
   /** Reads one queue of the topic or its retry topic into `popped`. Returns a promise only for disk reads. */
   read(query: PopQuery, topic: string, queueId: number, popped: Popped): void | Promise<void> {
     const { group } = query;
+    if (query.order === "KEY" && this.#hasOnlyBusyKeys(query, topic, queueId)) {
+      popped.sawBusy = true;
+      return;
+    }
     const queue = { topic, group, queueId };
     const key = queueKey(topic, group, queueId);
     if (!this.#options.cursors.isWritable) return this.#refuse(queue, popped);
@@ -102,6 +106,18 @@ export class PopReader {
     });
     if (reading !== undefined) this.#busy.set(key, { reading, isWanted: false });
     return reading;
+  }
+
+  /** Idle workers of a group with busy keys ask this of every queue, after every delivery. */
+  #hasOnlyBusyKeys({ group, attemptId }: PopQuery, topic: string, queueId: number): boolean {
+    const { cursors, offsets, store, clock, settings } = this.#options;
+    const cursor = cursors.find(topic, group, queueId);
+    if (!cursor?.lines?.isOrdered || !cursor.isOrdered || cursor.pending.size === 0) return false;
+    if (!cursor.lines.isBusyFor(attemptId) || cursor.lines.nextDueMs <= clock.monotonicMs()) return false;
+    const hasNoNew = cursor.next === store.maxOffset(topic, queueId) ||
+      hasLookedFarEnough(cursor, settings());
+    return hasNoNew && cursor.floor >= store.minOffset(topic, queueId) && cursors.isWritable &&
+      offsets.pendingReset(group, topic, queueId) === undefined;
   }
 
   #visit(visit: Visit): Promise<void> | undefined {
@@ -166,7 +182,6 @@ export class PopReader {
     const mayHaveExpired = query.order !== "NONE" && cursor !== undefined && cursor.pending.size > 0 &&
       cursor.floor < this.#options.store.minOffset(topic, queueId) && selection.plan[0] !== cursor.floor;
     if (mayHaveExpired) runs.unshift({ offset: cursor.floor, count: 1, isNew: false });
-    // Idle workers of a group with busy keys come here for every queue, after every delivery.
     const isAtEnd = query.order === "KEY" && !!cursor?.pending.size &&
       next === this.#options.store.maxOffset(topic, queueId);
     if (!selection.wantsNew || isAtEnd) return runs;
@@ -338,7 +353,7 @@ export class PopReader {
     popped.hasMore ||= isStale;
     const hasAdvanced = fresh !== undefined && fresh.result.nextBeginOffset > fresh.offset;
     if (!hasAdvanced && pending.size === 0 && goneCount === 0) return void this.#noteLeft(selection, popped);
-    const unexamined = hasAdvanced ? recordsByOffset(topic, fresh.result) : new Map();
+    const unexamined = hasAdvanced ? placedRecords(fresh.result, offsets) : [];
     const taken = new Taking(this.#options, query, topic).select(selection, pending, unexamined);
     const cursor = known ?? cursors.open(queue, last.offset);
     const from = cursor.next;

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Turns what a pop has read from one queue into leases, and into a part of its response. */
+import type { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../base/loop/clock.ts";
 import { isLastAttempt } from "../../protocol/attempts.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { Property, PropertyText } from "../../protocol/message/properties.ts";
-import type { MessageRecord } from "../../protocol/message/record.ts";
-import { mapRecords, requireRecord } from "../../protocol/message/records.ts";
+import { emptyFrame, type MessageRecord } from "../../protocol/message/record.ts";
+import { mapRecords, requireFrame, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
 import { RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
+import { isLightName } from "../../protocol/topic_name.ts";
 import type { GetResult } from "../../store/types.ts";
 import { type Lease, type Leased, NO_KEY } from "./cursors/lease.ts";
 import type { Offer, Selection } from "./cursors/selection.ts";
@@ -32,6 +34,21 @@ export interface Taken {
   readonly attempts: readonly number[];
   readonly byteCount: number;
   readonly leases: readonly Leased[];
+}
+
+/** A record inside a block of a read, and its offset in its queue. */
+export interface Placed {
+  readonly offset: number;
+  readonly block: Buffer;
+  readonly at: number;
+}
+
+const FRAME = emptyFrame();
+
+/** @param offsets those of the read's records */
+export function placedRecords({ records }: GetResult, offsets: readonly number[]): Placed[] {
+  let index = 0;
+  return mapRecords(records, (block, at) => ({ offset: offsets[index++], block, at }));
 }
 
 /** The records of a read, by their offsets in its queue. */
@@ -70,6 +87,7 @@ export class Taking {
   /** The topic that stores the messages. */
   readonly #topic: string;
   readonly #fresh: Lease;
+  #lastKey: { readonly group: string; readonly key: number } | undefined;
   readonly #taken = {
     records: [] as Uint8Array[],
     offsets: [] as number[],
@@ -88,7 +106,7 @@ export class Taking {
   select(
     selection: Selection,
     pending: ReadonlyMap<number, Uint8Array>,
-    unexamined: ReadonlyMap<number, Uint8Array>,
+    unexamined: readonly Placed[],
   ): Taken {
     for (const offset of selection.plan) {
       const bytes = pending.get(offset);
@@ -99,7 +117,12 @@ export class Taking {
         this.#add(offset, bytes, selection.offerPending(offer, this.#fresh));
       }
     }
-    for (const [offset, bytes] of unexamined) {
+    const topic = this.#topic;
+    const looksAhead = this.#query.order === "KEY" && topic === this.#query.topic && !isLightName(topic);
+    for (const { offset, block, at } of unexamined) {
+      // Most messages of a backlog only wait, for which their key is enough.
+      if (looksAhead && selection.setAsideIfBusy(offset, this.#keyAt(block, at))) continue;
+      const bytes = block.subarray(at, at + block.readInt32BE(at));
       const record = requireRecord(bytes, 0, false);
       const properties = new PropertyText(record.properties);
       if (this.#isOfOtherGroup(record, properties)) continue;
@@ -107,6 +130,20 @@ export class Taking {
       if (selection.stopOffset === offset) break;
     }
     return { ...this.#taken, leases: selection.leases() };
+  }
+
+  #keyAt(block: Buffer, at: number): number {
+    const { propertiesAt, propertiesBytes } = requireFrame(block, at, FRAME);
+    return this.#keyOf(
+      new PropertyText(block.toString("utf8", propertiesAt, propertiesAt + propertiesBytes)),
+    );
+  }
+
+  /** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
+  #keyOf(properties: ReadonlyMap<string, string>): number {
+    const group = properties.get(Property.SHARDING_KEY) ?? "";
+    if (group !== this.#lastKey?.group) this.#lastKey = { group, key: NO_KEY + 1 + (crc32(group) >>> 4) };
+    return this.#lastKey.key;
   }
 
   #add(offset: number, bytes: Uint8Array, attempts: number | undefined): void {
@@ -141,12 +178,7 @@ export class Taking {
       ? undefined
       // +1 ms, so that the store finds the message expired when the lease has ended.
       : clock.monotonicMs() + messageExpiryOf(properties, record) - clock.nowMs() + 1;
-    const key = order === "KEY" ? keyOf(properties) : NO_KEY;
+    const key = order === "KEY" ? this.#keyOf(properties) : NO_KEY;
     return { offset, key, earlierCount: 0, wasSilent: false, expiryMs };
   }
-}
-
-/** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
-function keyOf(properties: ReadonlyMap<string, string>): number {
-  return NO_KEY + 1 + (crc32(properties.get(Property.SHARDING_KEY) ?? "") >>> 4);
 }

@@ -110,6 +110,11 @@ export class Lines {
     return counts;
   }
 
+  /** Whether a pop with this attempt id gets no pending message. */
+  isBusyFor(attemptId: string | undefined): boolean {
+    return this.#ready.size === 0 && (attemptId === undefined || !this.#byAttemptId.has(attemptId));
+  }
+
   /** Whether a lease has run out since the last call. */
   takeEnded(): boolean {
     const hasEnded = this.#hasEnded;

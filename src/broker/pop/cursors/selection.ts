@@ -182,21 +182,30 @@ export class Selection {
   offerNew(offer: Offer, fresh: Lease): number | undefined {
     const { offset, key, earlierCount, wasSilent } = offer;
     const id = this.#lineIdOf(offset, key);
-    const isOfOtherKey = this.#rules.isOneKey && this.#takenCounts.size > 0 && !this.#takenCounts.has(id);
-    const mustWait = this.#closed.has(id) || (this.#takenCounts.get(id) ?? 0) < this.#pendingCountOf(id);
-    if (this.#isByKey && this.#room > 0 && (mustWait || isOfOtherKey)) {
-      return void this.#setAside(offset, key);
-    }
+    if (this.setAsideIfBusy(offset, key)) return undefined;
     const { maxAttempts } = this.#rules;
     const isAlone = wasSilent && maxAttempts !== undefined && isSuspect(earlierCount, maxAttempts);
-    if (!mustWait && this.#admits(offset, isAlone)) return this.#take(offer, id, 0, isAlone, fresh);
+    if (!this.#mustWait(id) && this.#admits(offset, isAlone)) return this.#take(offer, id, 0, isAlone, fresh);
     this.stopOffset = offset;
     return undefined;
   }
 
+  /** Lets a new message wait behind others of its key, or for another response. @returns whether it does */
+  setAsideIfBusy(offset: number, key: number): boolean {
+    if (!this.#isByKey || this.#room <= 0) return false;
+    const isOfOtherKey = this.#rules.isOneKey && this.#takenCounts.size > 0 && !this.#takenCounts.has(key);
+    if (!isOfOtherKey && !this.#mustWait(key)) return false;
+    this.#setAside(offset, key);
+    return true;
+  }
+
+  #mustWait(lineId: number): boolean {
+    return this.#closed.has(lineId) || (this.#takenCounts.get(lineId) ?? 0) < this.#pendingCountOf(lineId);
+  }
+
   /** The leases to record after the last offer, in offset order. */
   leases(): Leased[] {
-    return this.#leases.sort(([a], [b]) => a - b);
+    return this.#leases.sort((one, other) => one[0] - other[0]);
   }
 
   get #isByKey(): boolean {
@@ -238,9 +247,12 @@ export class Selection {
   }
 
   #setAside(offset: number, key: number): void {
-    const lease = this.#waitingLeases.get(key) ?? this.#lastWaitingLeaseOf(key) ?? waitingLease(key);
-    this.#waitingLeases.set(key, lease);
-    this.#closed.add(key);
+    let lease = this.#waitingLeases.get(key);
+    if (lease === undefined) {
+      lease = this.#lastWaitingLeaseOf(key) ?? waitingLease(key);
+      this.#waitingLeases.set(key, lease);
+      this.#closed.add(key);
+    }
     this.#leases.push([offset, lease]);
   }
 
