@@ -7,6 +7,7 @@ import { dryRunOption, executableOption, folderOperand, rolloutOptions, withFlee
 import { generate, writeGenerated } from "./generate.ts";
 import { resume } from "./journal.ts";
 import { localPrograms } from "./versions.ts";
+import { unusedCoresAdvice } from "./cores.ts";
 
 export const deployCommand = adminCommand({
   name: "deploy",
@@ -49,6 +50,8 @@ export const deployCommand = adminCommand({
       const status = await finalCheck(site, fleet);
       await out.line();
       await out.facts(accessFacts(site));
+      const advice = unusedCoresAdvice(site, deployment.survey.states);
+      if (advice !== undefined) await out.line(`\n${advice}`);
       return status;
     });
   },

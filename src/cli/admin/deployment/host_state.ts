@@ -26,6 +26,7 @@ export interface HostState {
   readonly hasSystemd: boolean;
   /** How far the host's clock is from this machine's, at least. */
   readonly clockSkewMs: number;
+  readonly coreCount: number;
   /** `build` is undefined if the executable does not run. */
   readonly rmq: { readonly digest: string; readonly build: Build | undefined } | undefined;
   readonly etcd: { readonly path: string; readonly digest: string; readonly version: string } | undefined;
@@ -105,6 +106,7 @@ export async function inspect(ssh: Ssh, site: Site, host: string): Promise<HostS
   return {
     hasSystemd: all("has").includes("systemd"),
     clockSkewMs: Math.max(0, beforeMs - hostMs, hostMs - Date.now()),
+    coreCount: Number(all("cores")[0]) || 0,
     rmq: rmqDigest ? { digest: rmqDigest, build: parseVersionLine(output) } : undefined,
     etcd: version ? { version, path: all("etcd-path")[0], digest: all("etcd-digest")[0] } : undefined,
     hasEtcdData: all("has").includes("etcd-data"),
@@ -127,6 +129,7 @@ function inspection(site: Site, host: string): string[] {
   return [
     'digest() { if [ -f "$2" ]; then echo "$1 $(sha256sum <"$2" | cut -c1-64)"; fi; }',
     'echo "time $(date +%s)"',
+    'echo "cores $(nproc 2>/dev/null)"',
     "if [ -d /run/systemd/system ]; then echo has systemd; fi",
     "etcd --version 2>/dev/null | sed -n 's/^etcd Version:/etcd-version/p'",
     'etcd=$(command -v etcd || true); echo "etcd-path $etcd"; digest etcd-digest "$etcd"',

@@ -22,13 +22,12 @@ import {
 } from "./description.ts";
 import { layoutOf, placesOf, readBrokerFiles, settingsOf } from "./from_apache.ts";
 import { generate, writeGenerated } from "./generate.ts";
-import { defaultBrokersPerHost, NAME_SERVER_COUNT, newSets } from "./placement.ts";
+import { defaultBrokersPerHost, MAX_BROKERS_PER_HOST, NAME_SERVER_COUNT, newSets } from "./placement.ts";
 import { SECRETS } from "./secrets.ts";
 import { managedBrokerKeys } from "./server_settings.ts";
 import { hostsSite, storeOf } from "./site.ts";
 
 const CERTIFICATE_MS = 730 * 86_400_000;
-const MAX_BROKERS_PER_HOST = 32;
 
 const options = {
   "hosts": { value: "HOSTS", help: "IP addresses or names of the hosts, separated by commas" },

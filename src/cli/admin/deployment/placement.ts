@@ -2,6 +2,7 @@
 /** Places new broker sets on hosts. Existing sets never move, because their messages would not. */
 import { type BrokerSet, type Layout, SET_SIZES } from "./description.ts";
 
+export const MAX_BROKERS_PER_HOST = 32;
 export const NAME_SERVER_COUNT = 3;
 const LETTERS = "abcdefghijklmnopqrstuvwxyz";
 

@@ -5,6 +5,7 @@ import { cpSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { replaceFile } from "../../../../src/base/os/replace_file.ts";
+import { unusedCoresAdvice } from "../../../../src/cli/admin/deployment/cores.ts";
 import { restoreTargets } from "../../../../src/cli/admin/deployment/backup.ts";
 import { describedIn } from "../../../../src/cli/admin/deployment/deployment.ts";
 import { folderFiles } from "../../../../src/cli/admin/deployment/fetch.ts";
@@ -282,3 +283,14 @@ withCluster(
     await assert.rejects(plan(folder, survey), /ca\.key is missing.*rotate FOLDER authority/);
   },
 );
+
+test("a deployment names the cores that no broker uses, if every host has some", () => {
+  const sets = [{ hosts: ["mq1", "mq2"] }] as Parameters<typeof unusedCoresAdvice>[0]["description"]["sets"];
+  const adviceFor = (...counts: number[]) =>
+    unusedCoresAdvice(
+      { folder: "prod", description: { sets } },
+      new Map(counts.map((coreCount, at) => [`mq${at + 1}`, { coreCount }])),
+    );
+  assert.match(adviceFor(8, 6, 1)!, /at least 6 cores.*rmq cluster init prod --brokers-per-host 4/);
+  assert.equal(adviceFor(8, 3), undefined);
+});
