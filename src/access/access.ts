@@ -79,14 +79,10 @@ export class AccessDenied extends ResponseError {
   }
 }
 
-/** The server lacks its access lease. The credentials may be right, so a client should try another server. */
+/** The server's users may be outdated; see `Admission`. The credentials may be right, so a client should try another server. */
 export class AccessSuspended extends AccessDenied {
-  constructor() {
-    super(
-      "authentication",
-      "this broker is out of touch with its broker set, so its users may be outdated; use another member",
-      ResponseCode.SERVICE_NOT_AVAILABLE,
-    );
+  constructor(obstacle: string) {
+    super("authentication", obstacle, ResponseCode.SERVICE_NOT_AVAILABLE);
   }
 }
 

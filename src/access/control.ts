@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Decides on the requests of all protocols, by either generation of access control. */
 import type { Clock } from "../base/loop/clock.ts";
-import { RequestCode } from "../protocol/request_code.ts";
 import type { HostAddress } from "../remoting/connection.ts";
 import {
   type Access,
@@ -15,9 +14,9 @@ import {
   OWN_ENTRY,
   type UserStatus,
 } from "./access.ts";
+import type { Admission } from "./admission.ts";
 import { Refusals } from "./audit.ts";
 import { GUESS_WINDOW_MS, GuessLimit } from "./guess_limit.ts";
-import type { AccessLease } from "./lease.ts";
 import type { ClientPort } from "./lending.ts";
 import { type AuthenticationFailure, type Refusal, type Scheme, shown } from "./scheme.ts";
 
@@ -26,14 +25,11 @@ const THROTTLED: Refusal = {
   remark: `too many wrong signatures for this user from this address; retry in ${GUESS_WINDOW_MS / 1000} s.`,
 };
 
-/** Tells operators and other members why this member is out of touch, and reveals nothing else. */
-const MEMBER_STATUS = String(RequestCode.GET_BROKER_EPOCH_CACHE);
-
 export class AccessControl implements Access {
   readonly isEnabled = true;
   readonly #scheme: Scheme;
   readonly #guesses: GuessLimit;
-  readonly #lease: AccessLease | undefined;
+  readonly #admission: Admission | undefined;
   /**
    * The users and secrets that each connection has signed with, by its address object. This never replaces
    * the check of a signature.
@@ -45,20 +41,20 @@ export class AccessControl implements Access {
     clock: Clock,
     readonly isDryRun: () => boolean,
     readonly refusals = new Refusals(clock),
-    lease?: AccessLease,
+    admission?: Admission,
   ) {
     this.#scheme = scheme;
-    this.#lease = lease;
+    this.#admission = admission;
     this.#guesses = new GuessLimit(clock);
   }
 
   /** Also in a dry run, which may have ended meanwhile. */
   get isSuspended(): boolean {
-    return this.#lease !== undefined && !this.#lease.isHeld;
+    return this.#admission?.obstacle !== undefined;
   }
 
   check(caller: Caller, needsOf: () => readonly Need[]): void {
-    if (this.isSuspended && !this.#needsNoLease(caller)) throw new AccessSuspended();
+    if (this.isSuspended && !this.#isSpared(caller)) throw this.#suspension();
     const refusal = this.#judge(caller, needsOf, () => this.authenticate(caller));
     if (refusal !== undefined) this.#refuse(caller, needsOf, refusal);
   }
@@ -68,7 +64,7 @@ export class AccessControl implements Access {
   }
 
   recheck(caller: Admitted, needsOf: () => readonly Need[]): void {
-    if (this.isSuspendedFor(caller.username)) throw new AccessSuspended();
+    if (this.isSuspendedFor(caller.username)) throw this.#suspension();
     const refusal = this.#judge(caller, needsOf, () => this.#authenticateAgain(caller));
     if (refusal !== undefined) this.#refuse(caller, needsOf, refusal);
   }
@@ -143,9 +139,9 @@ export class AccessControl implements Access {
     return usernames.some((username) => this.#scheme.identity(username)?.isDisabled ?? true);
   }
 
-  /** Whether a connection that has been admitted as this user must end, because the lease has. */
+  /** Whether a connection that has been admitted as this user must end, because clients are no longer admitted. */
   isSuspendedFor(username: string | undefined): boolean {
-    return this.isSuspended && (username === undefined || username !== this.#lease?.ownUser);
+    return this.isSuspended && (username === undefined || username !== this.#admission?.ownUser);
   }
 
   /** Whether a correctly signed request would pass. Nothing is counted or logged. */
@@ -156,8 +152,12 @@ export class AccessControl implements Access {
       this.#authorize(caller, [need]) === undefined;
   }
 
-  #needsNoLease(caller: Caller): boolean {
-    const isSpared = !this.isSuspendedFor(caller.username) || caller.request === MEMBER_STATUS;
+  #suspension(): AccessSuspended {
+    return new AccessSuspended(this.#admission?.obstacle ?? "clients are not admitted");
+  }
+
+  #isSpared(caller: Caller): boolean {
+    const isSpared = !this.isSuspendedFor(caller.username) || this.#admission!.spares(caller.request);
     return isSpared && this.authenticate(caller) === undefined;
   }
 

@@ -13,20 +13,16 @@ const WATCH_MS = 500;
 export interface LeaseOptions {
   readonly clock: Clock;
   readonly durationMs: number;
-  /** The user of `innerClientAuthenticationCredentials`, who needs no lease: the set could not recover otherwise. */
-  readonly ownUser: string | undefined;
   /** The last monotonic time at which the users were current, as far as more than copies show. */
   readonly currentAsOfMs?: (() => number) | undefined;
 }
 
 export class AccessLease {
-  readonly ownUser: string | undefined;
   readonly #options: LeaseOptions;
   #endMs = -Infinity;
 
   constructor(options: LeaseOptions) {
     this.#options = options;
-    this.ownUser = options.ownUser;
   }
 
   get isHeld(): boolean {

@@ -3,14 +3,18 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../base/loop/clock.ts";
 import { printable } from "../base/text/printable.ts";
+import type { Command } from "../remoting/command.ts";
+import type { HostAddress } from "../remoting/connection.ts";
 import type { Dispatch } from "../remoting/dispatch.ts";
 import type { Request } from "../remoting/request.ts";
+import { isSignedWith } from "../remoting/signature.ts";
+import { ALWAYS_SUPER_USER } from "./access.ts";
+import type { Admission } from "./admission.ts";
 import { Refusals } from "./audit.ts";
 import { AccessControl } from "./control.ts";
 import { type ConsumesTopic, MAY_CONSUME } from "./copies.ts";
 import { callerOf, Gate } from "./gate/gate.ts";
 import type { NeedsTable } from "./gate/needs.ts";
-import type { AccessLease } from "./lease.ts";
 import { passwordWeakness } from "./passwords.ts";
 import type { PlainAcl } from "./plain/open.ts";
 import type { Quotas } from "./quotas/quotas.ts";
@@ -30,9 +34,10 @@ export interface AccessOptions {
   readonly isDryRun: () => boolean;
   /** Counts the connections of users. */
   readonly quotas?: Quotas;
-  readonly isSlave?: boolean;
-  /** Set on a member of a broker set. The lease applies to `users`. */
-  readonly lease?: AccessLease | undefined;
+  /** See `UserRequestOptions`. */
+  readonly takesRepeats?: () => boolean;
+  /** Applies to `users`. */
+  readonly admission?: Admission | undefined;
   /** Decides in place of `users`. */
   readonly plain?: PlainAcl | undefined;
 }
@@ -43,22 +48,31 @@ export interface OpenedAccess {
   readonly gate: Gate | undefined;
   /** @throws ResponseError unless the request may change `what`, as it may change rules */
   requireSuperUser(request: Request, what: string): void;
+  /** The password of the super user who has signed the request, also while access control is off. */
+  secretOfSuperUser(request: Request): string | undefined;
+  /** Checks a request that a client has sent to another server. @throws AccessDenied */
+  checkForwarded(command: Command, source: HostAddress): void;
   /** Adds the gate and the handlers for users and accounts. */
   protect(dispatch: Dispatch): void;
 }
 
 /** @throws Error if users are required but there is no super user to create them */
-export function openAccess(
-  { clock, users, checks, needs, consumes = MAY_CONSUME, isDryRun, isSlave = false, lease, plain, quotas }:
-    AccessOptions,
-): OpenedAccess {
+export function openAccess(options: AccessOptions): OpenedAccess {
+  const { clock, users, checks, needs, isDryRun, admission, plain, quotas } = options;
+  const { consumes = MAY_CONSUME, takesRepeats = () => false } = options;
   const checksUsers = checks.authenticationEnabled || checks.authorizationEnabled;
   if (checksUsers && users.superUsers.length === 0) {
     throw new Error(
       'access control needs a super user: set initAuthenticationUser={"username":"…","password":"…"}',
     );
   }
-  const ofUsers = new AccessControl(userScheme(users, checks), clock, isDryRun, new Refusals(clock), lease);
+  const ofUsers = new AccessControl(
+    userScheme(users, checks),
+    clock,
+    isDryRun,
+    new Refusals(clock),
+    admission,
+  );
   const control = checksUsers ? ofUsers : plain && new AccessControl(plain.scheme, clock, isDryRun);
   const gate = control && new Gate(control, needs, clock, consumes, quotas);
   for (const user of users.superUsers) warnOfWeakPassword(user, user.username);
@@ -74,8 +88,21 @@ export function openAccess(
     control,
     gate,
     requireSuperUser: (request, what) => requireSuperUser({ users, superUserOf }, request, what),
+    secretOfSuperUser: (request) => superUserOf(request)?.secret,
+    checkForwarded(command, source) {
+      const { code, fields, body } = command;
+      control?.check(
+        {
+          username: fields?.AccessKey,
+          source,
+          request: String(code),
+          isSignedWith: (secret) => isSignedWith(command, secret),
+        },
+        () => needs.get(code)?.(fields ?? {}, body) ?? [ALWAYS_SUPER_USER],
+      );
+    },
     protect(dispatch) {
-      dispatch.override([...userHandlers({ users, isSlave, superUserOf }), ...plain?.handlers ?? []]);
+      dispatch.override([...userHandlers({ users, takesRepeats, superUserOf }), ...plain?.handlers ?? []]);
       if (gate !== undefined) dispatch.guard(gate);
     },
   };

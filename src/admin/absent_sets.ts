@@ -11,6 +11,7 @@ export interface Registry {
   readonly info: ClusterInfo;
   /** The brokers that it has seen leave. Apache's name servers remember none. */
   readonly absent: readonly KnownBroker[];
+  readonly catalogSet?: string | undefined;
 }
 
 export interface AbsentSet {

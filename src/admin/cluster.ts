@@ -4,7 +4,7 @@ import { splitAddresses } from "../base/net/addresses.ts";
 import { isPartial } from "../protocol/sight.ts";
 import type { AdminPeer } from "../requests/ask.ts";
 import { BY_SLAVE_FIELD, UNCONFIRMED_SLAVES_FIELD } from "../protocol/headers/member.ts";
-import { absentBrokers } from "../requests/brokers.ts";
+import { nameServerFacts } from "../requests/brokers.ts";
 import { NameServerApi } from "../requests/name_server_api.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
 import { MASTER_ID } from "../protocol/bodies/topic_route.ts";
@@ -154,6 +154,11 @@ export class Cluster {
     return (await this.#currentRegistry()).info;
   }
 
+  /** The home of the catalog, as the name server has it; undefined if there is none, or no name server answers. */
+  catalogSet(): Promise<string | undefined> {
+    return this.#currentRegistry().then(({ catalogSet }) => catalogSet, () => undefined);
+  }
+
   /** Clears the cache of `info`. */
   forget(): void {
     this.#registry = undefined;
@@ -166,11 +171,11 @@ export class Cluster {
 
   async #registryAt(nameServer: NameServerApi, address: string): Promise<Registry> {
     // Both requests go out together, so that a broker that leaves or returns is in one of the answers.
-    const [info, absent = []] = await Promise.all([
+    const [info, { absent = [], catalogSet }] = await Promise.all([
       nameServer.clusterInfo(),
-      absentBrokers(this.at(address)),
+      nameServerFacts(this.at(address)),
     ]);
-    return { info, absent };
+    return { info, absent, catalogSet };
   }
 
   /** The entries of `failures` for sets that a query has left out, or has read from a slave. */

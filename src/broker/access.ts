@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { type Need, OPEN_ACCESS } from "../access/access.ts";
+import { Admission } from "../access/admission.ts";
 import type { Refusals } from "../access/audit.ts";
 import { AccessControl } from "../access/control.ts";
 import type { ConsumesTopic } from "../access/copies.ts";
@@ -19,6 +20,7 @@ import type { Users } from "../access/users/users.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { MasterApi } from "../requests/master_api.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
+import type { QuotaTable } from "../protocol/bodies/quotas.ts";
 import { decodeRecord, type MessageRecord } from "../protocol/message/record.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import type { Connection } from "../remoting/connection.ts";
@@ -40,6 +42,8 @@ const logger = getLogger(["rmq", "access"]);
 /** Outlives a member's broker, so that a change of role does not wait for a large file. */
 export interface KeptUsers {
   users?: Users;
+  /** See `Replica.isCurrent`. */
+  isCatalogCurrent?: boolean;
   /** Whether the broker that stops now is opened again. */
   reopens: boolean;
 }
@@ -69,6 +73,7 @@ export async function openBrokerAccess(
   const lease = checksUsers(settings) || checksUsers(grpcChecks ?? settings)
     ? openLease(context, currentAsOfMs)
     : undefined;
+  const admission = new Admission(settings.innerCredentials?.accessKey, lease);
   // A JMS queue has its group before the first consumer comes.
   const consumes: ConsumesTopic = (group, topic) =>
     offsets.query(group, topic, 0) !== NO_OFFSET ||
@@ -79,12 +84,12 @@ export async function openBrokerAccess(
   );
   const quotaFile = new JsonFile(context.files, context.clock, join(context.directory, "quotas.json"));
   const storedQuotas = new StoredQuotas(quotaFile, quotas);
-  const { control, gate, protect, requireSuperUser } = openAccess({
+  const { control, gate, protect, requireSuperUser, secretOfSuperUser, checkForwarded } = openAccess({
     clock: context.clock,
-    isSlave: context.isSlave,
+    takesRepeats: () => context.isSlave || admission.catalog?.isApart === false,
     quotas,
     users,
-    lease,
+    admission,
     checks: settings,
     plain: await openPlain(context, settings),
     needs: brokerNeeds(settings.clusterName, (offset) => messageAt(store, offset), consumes),
@@ -104,12 +109,20 @@ export async function openBrokerAccess(
     context.clock,
     () => context.settings().accessDryRun,
     control?.refusals,
-    lease,
+    checksUsers(grpcChecks) ? admission : undefined,
   );
   return {
     access: control ?? OPEN_ACCESS,
     grpcAccess: grpcControl ?? OPEN_ACCESS,
     quotas,
+    users,
+    admission,
+    requireSuperUser,
+    secretOfSuperUser,
+    checkForwarded,
+    onLapse: () => gate?.onLapse(),
+    renewLease: (askedMs: number) => lease?.renew(askedMs),
+    replaceQuotas: (table: QuotaTable) => storedQuotas.replace(table),
     protect(dispatch: Dispatch) {
       dispatch.override(storedQuotas.handlers((request) => requireSuperUser(request, "quotas")));
       protect(dispatch);
@@ -118,6 +131,7 @@ export async function openBrokerAccess(
       if (grpcControl !== undefined) grpcControl.refusals.onSendDenied = listener;
     },
     lacksAccessLease: () => lease !== undefined && !lease.isHeld,
+    catalogObstacle: () => checksUsers(grpcChecks ?? settings) ? admission.catalog?.obstacle : undefined,
     mayProduce: (connection: Connection, topic: string) =>
       connection.producesTo?.(topic) ?? gate?.mayProduce(connection, topic) ?? true,
     readmit: (request: Request) => gate?.readmit(request),
@@ -142,9 +156,9 @@ function openLease(
   { clock, settings, isSlave }: BrokerContext,
   currentAsOfMs: (() => number) | undefined,
 ): AccessLease | undefined {
-  const { accessLeaseMs: durationMs, innerCredentials, controllerMode } = settings();
+  const { accessLeaseMs: durationMs, controllerMode } = settings();
   if (durationMs === 0 || !(isSlave || controllerMode)) return undefined;
-  return new AccessLease({ clock, durationMs, ownUser: innerCredentials?.accessKey, currentAsOfMs });
+  return new AccessLease({ clock, durationMs, currentAsOfMs });
 }
 
 async function openBrokerUsers(context: BrokerContext, kept: Users | undefined): Promise<Users> {

@@ -82,6 +82,7 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
   const operations = openOperations(parts);
   const dispatch = brokerDispatch(parts, operations);
   parts.protect(dispatch);
+  parts.catalog?.serve(dispatch);
   replicaSet.serve(dispatch);
   const metrics = await startMetrics({
     settings: parts.settings,
@@ -108,9 +109,11 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
     isCopy: () => replicaSet.isCopy,
   });
   onStop(() => parts.membership ? parts.membership.unlessRoleChanges(metrics?.stop()) : metrics?.stop());
+  await parts.catalog?.start();
   options.stopping?.throwIfAborted();
   await openServers(parts, dispatch, operations, options);
   // Answer the long polls before the ports close.
+  onStop(() => parts.catalog?.stop());
   onStop(() => parts.hold.stop());
   onStop(() => pop.stopWaiting());
   onStop(() => parts.lite.hold.stop());

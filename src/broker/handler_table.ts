@@ -158,6 +158,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       clock,
       brokerName,
       topics,
+      shared: parts.catalog?.shared,
       queues: store,
       metadataPageCount,
       belongings: {
@@ -175,6 +176,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
     ...adminGroupHandlers({
       clock,
       groups,
+      shared: parts.catalog?.shared,
       metadataPageCount,
       removeOffsets: (group) => removeOffsets(parts, group),
       beforeReceive: (topic, group) => orderForFifo(parts, topic, group),

@@ -5,6 +5,8 @@ import type { BrokerSettings } from "../config/broker_settings.ts";
 import { type Network, ProtectedNetwork } from "../log_shipping/mod.ts";
 import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
+import { Catalog } from "./catalog/catalog.ts";
+import { SetCopy } from "./catalog/set_copy.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
 import { Leftovers } from "./copies/leftovers.ts";
@@ -16,6 +18,7 @@ import type { BrokerContext } from "./context.ts";
 import { openGroups } from "./groups/open.ts";
 import { openReplicaNotes, openReplicaSet, reconcileTables } from "./replication/classic/open.ts";
 import { listenForSlaves } from "./replication/classic/replica_set.ts";
+import type { AskedSlave } from "./replication/classic/slave_progress.ts";
 import { Health } from "./health/health.ts";
 import { openDiagnostics } from "./diagnostics/open.ts";
 import { JmsCommits } from "./jms/commits.ts";
@@ -80,7 +83,15 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     options.currentAsOfMs,
     options.keptUsers,
   );
-  const { quotas, mayProduce, isGenuine, accessCopySteps, takeUsers } = access;
+  const { quotas, mayProduce, isGenuine } = access;
+  const catalogCopy = settings().catalogSet === undefined
+    ? undefined
+    : new SetCopy(context, { ...access, topics, groups }, options.keptUsers);
+  const accessCopySteps = catalogCopy ? [catalogCopy.copyStep] : access.accessCopySteps;
+  const takeUsers = async (slave: AskedSlave) => {
+    await catalogCopy?.restore(slave.api, slave.address);
+    await access.takeUsers(slave);
+  };
   onStop(() => [context.client, context.lentClient, context.mqttMaster.client].forEach((one) => one.close()));
   const tables = { store, topics, groups, offsets, ...notes };
   await reconcileTables(context, tables, { network, givesUpSlaveLog, stopping, takeUsers });
@@ -194,6 +205,11 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     replicaSet,
   }, targets);
 
+  const confirmTables = () => replicaSet.confirmTables();
+  const catalog = catalogCopy &&
+    new Catalog(context, catalogCopy, { ...access, ...registering, confirmTables });
+  onStop(() => catalog?.stop());
+
   // Reads, sends, and what operators ask about them.
   const { hold, rules, coldReads } = openPull(
     context,
@@ -242,6 +258,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     lite,
     diagnostics,
     lacksAccessLease: access.lacksAccessLease,
+    catalogObstacle: access.catalogObstacle,
   });
   const fastPuts = new FastPuts({
     settings,
@@ -272,6 +289,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     locks,
     filters,
     membership,
+    catalog,
     statistics,
     rates,
     putTimes,

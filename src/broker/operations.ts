@@ -137,7 +137,7 @@ export function openOperations(parts: BrokerParts): Operations {
   const { store, durability } = intakeOf(parts);
   const delayLevelCount = delayLevelsMs.length;
   const timed = (draft: MessageDraft) => parts.timers.draftFor(draft);
-  const send = sendOperation({
+  const sendToExisting = sendOperation({
     published: parts.published,
     statistics,
     brokerName,
@@ -156,6 +156,7 @@ export function openOperations(parts: BrokerParts): Operations {
     hasLocks: (group) => parts.locks.hasLiveLock(group),
     onBegun: (topic) => transactions.metrics.onBegun(topic),
   });
+  const send = parts.catalog?.firstSends.around(sendToExisting) ?? sendToExisting;
   const operations: Operations = {
     ...viewOf(parts),
     send,

@@ -19,6 +19,7 @@ import type { SlowRequests } from "../remoting/slow_requests.ts";
 import type { MessageStore } from "../store/message_store.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import type { Operation } from "./call.ts";
+import type { Catalog } from "./catalog/catalog.ts";
 import type { Clients } from "./clients/clients.ts";
 import type { ClusterQueues } from "./clients/cluster_queues.ts";
 import type { QueueLocks } from "./clients/queue_locks.ts";
@@ -72,6 +73,8 @@ export interface BrokerParts extends
   store: MessageStore;
   topics: Topics;
   groups: Groups;
+  /** Set with `catalogSet`. */
+  catalog?: Pick<Catalog, "shared" | "firstSends"> | undefined;
   retentions: RetentionRules;
   offsets: ConsumerOffsets;
   resets: OffsetResets;

@@ -58,7 +58,7 @@ export function nameServerDispatch(
     routeHandlers({ routes, roster, kv, clock, settings }),
     brokerHandlers(routes, changes, kv, settings),
     topicHandlers(routes, changes, settings),
-    clusterHandlers(routes, roster),
+    clusterHandlers(routes, roster, settings().catalogSet),
     kvHandlers(kv),
     config === undefined ? new Map() : configHandlers(config),
   );
@@ -102,7 +102,7 @@ export async function startNameServer(
   const kv = new KvTable(settings.kvTableFile);
   const dispatch = nameServerDispatch({ routes, roster, kv, clock, settings: () => settings, config });
   const access = settings.requiresSignatures
-    ? await (await import("./access.ts")).protectNameServer(dispatch, () => settings, clock)
+    ? await (await import("./access.ts")).protectNameServer(dispatch, () => settings, clock, routes)
     : undefined;
   const server = await RemotingServer.listen({
     host: settings.bindAddress,
@@ -124,6 +124,7 @@ export async function startNameServer(
       await server.close();
       throw error;
     });
+  access?.start();
   const scan = everyWithDelay(clock, settings.brokerScanIntervalMs, (lateMs) => routes.expire(lateMs));
 
   return {

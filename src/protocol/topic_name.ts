@@ -36,6 +36,11 @@ export function isBrokerGroup(group: string): boolean {
 /** The group under which tools read a queue. Every broker has it. [RMQ MixAll.TOOLS_CONSUMER_GROUP] */
 export const TOOLS_GROUP = "TOOLS_CONSUMER";
 
+/** The topic of `rmq doctor --probe`. Each probe has a group whose name starts with it. */
+export const PROBE_TOPIC = "RMQ_PROBE";
+/** Each run of `rmq bench` has such a group. */
+export const BENCH_GROUP_PREFIX = "rmq-bench-";
+
 const TOOL_GROUPS: ReadonlySet<string> = new Set([
   "DEFAULT_CONSUMER",
   TOOLS_GROUP,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests about a broker itself. */
 import { ABSENT_FIELD, decodeKnownBrokers, type KnownBroker } from "../protocol/bodies/absent_brokers.ts";
+import { CATALOG_SET_FIELD } from "../protocol/bodies/catalog.ts";
 import { decodeHaRuntimeInfo, type HaRuntimeInfo } from "../protocol/bodies/ha_runtime_info.ts";
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { RequestCode } from "../protocol/request_code.ts";
@@ -61,6 +62,13 @@ export async function haRuntimeInfo(broker: AdminPeer): Promise<HaRuntimeInfo> {
 
 /** The brokers that a name server has seen leave; undefined for Apache's, which remember none. */
 export async function absentBrokers(nameServer: AdminPeer): Promise<KnownBroker[] | undefined> {
-  const { body } = await ask(nameServer, RequestCode.GET_BROKER_CLUSTER_INFO, { [ABSENT_FIELD]: "true" });
-  return decodeKnownBrokers(body);
+  return (await nameServerFacts(nameServer)).absent;
+}
+
+/** What only rmq's name servers know: `absentBrokers`, and their `catalogSet`. */
+export async function nameServerFacts(nameServer: AdminPeer) {
+  const { body, fields } = await ask(nameServer, RequestCode.GET_BROKER_CLUSTER_INFO, {
+    [ABSENT_FIELD]: "true",
+  });
+  return { absent: decodeKnownBrokers(body), catalogSet: fields?.[CATALOG_SET_FIELD] };
 }

@@ -152,8 +152,8 @@ export class MasterApi {
   }
 
   /** The response body for a table that the caller decodes. */
-  async body(code: number, fields: Fields): Promise<Uint8Array | null> {
-    return (await this.#call(code, fields)).body;
+  async body(code: number, fields: Fields, body?: Uint8Array): Promise<Uint8Array | null> {
+    return successful(await this.#peer.request({ code, fields, body }, this.#timeoutMs)).body;
   }
 
   /** 56 bytes, or 32 without version. */

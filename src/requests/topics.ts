@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Admin requests about topics. */
+import { ON_ALL_SETS_FIELD } from "../protocol/bodies/catalog.ts";
 import { asTextList } from "../protocol/bodies/json_fields.ts";
 import { DEFAULT_TOPIC, type TopicConfig, topicConfigFromJson } from "../protocol/bodies/topic_config.ts";
 import { decodeTopicStats, type TopicStatsTable } from "../protocol/bodies/topic_stats.ts";
@@ -32,9 +33,17 @@ export async function putTopic(
   await ask(broker, RequestCode.UPDATE_AND_CREATE_TOPIC, fields);
 }
 
-/** Deletes a topic and its messages on one broker, not its route. Succeeds if the topic does not exist. */
-export async function deleteTopic(broker: AdminPeer, topic: string): Promise<void> {
-  await ask(broker, RequestCode.DELETE_TOPIC_IN_BROKER, topicRequest.encode({ topic }));
+/**
+ * Deletes a topic and its messages on one broker, not its route. Succeeds if the topic does not exist.
+ * @param onAllSets see `ON_ALL_SETS_FIELD`
+ */
+export async function deleteTopic(
+  broker: AdminPeer,
+  topic: string,
+  { onAllSets = false } = {},
+): Promise<void> {
+  const fields = { ...topicRequest.encode({ topic }), ...onAllSets && { [ON_ALL_SETS_FIELD]: "true" } };
+  await ask(broker, RequestCode.DELETE_TOPIC_IN_BROKER, fields);
 }
 
 /** All topics of a broker, including system topics. */

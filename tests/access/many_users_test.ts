@@ -154,7 +154,7 @@ test("deleted names are bounded, and those of super users and of the configurati
 
 test("a large table is listed in pages, or by a filter", async () => {
   const users = addFleet(new Users(), 35_000);
-  const handlers = new Map(userHandlers({ users, isSlave: false, superUserOf: () => undefined }));
+  const handlers = new Map(userHandlers({ users, takesRepeats: () => false, superUserOf: () => undefined }));
   let requestCount = 0;
   const request = (request: never) => {
     requestCount++;

@@ -31,6 +31,7 @@ test("without a file everything has Apache's default", () => {
     accessDryRun: false,
     initialUser: undefined,
     innerCredentials: undefined,
+    catalogSet: undefined,
     authenticationWhitelist: [],
     authorizationWhitelist: [],
     passwordKeyFile: "",

@@ -286,6 +286,8 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_RETAINED_SEGMENTS: () => [SUPER_USER],
     GET_QUOTAS: (fields) => fields[KNOWN_VERSION_FIELD] === undefined ? list(fields) : get(),
     UPDATE_QUOTA: alwaysSuperUser,
+    ASK_CATALOG: alwaysSuperUser,
+    REOPEN_TOPIC: update,
     LIST_MQTT_SESSIONS: list,
     KICK_MQTT_SESSION: (
       { clientId = "" },

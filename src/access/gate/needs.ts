@@ -4,7 +4,7 @@ import { subjectOf } from "../../protocol/bodies/users.ts";
 import type { Fields } from "../../protocol/header.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onTopic, OWN_ENTRY, SUPER_USER } from "../access.ts";
-import { narrowing } from "./sight.ts";
+import { listing, narrowing } from "./sight.ts";
 
 /** An empty result admits every authenticated user. @throws MalformedError */
 export type NeedsOf = (fields: Partial<Fields>, body: Uint8Array | null) => readonly Need[];
@@ -34,6 +34,8 @@ export function userNeeds(cluster: string): NeedsByName {
     AUTH_GET_ACL: ({ subject, AccessKey = "" }) => subject === subjectOf(AccessKey) ? [OWN_ENTRY] : read,
     AUTH_LIST_USERS: () => read,
     AUTH_LIST_ACL: () => read,
+    GET_CATALOG_STATUS: listing(cluster),
+    ADOPT_CATALOG: alwaysSuperUser,
   };
 }
 

@@ -14,7 +14,7 @@ import type { Deletion } from "./deletions.ts";
 import { changeFromJson, tableFromJson, unsealed, type UserTable } from "./formats.ts";
 import { PasswordCipher } from "./password_cipher.ts";
 import { isSameUser, parseSecretJson, type User, userOf } from "./user.ts";
-import { FAN_OUT, leafOf } from "./user_tree.ts";
+import { FAN_OUT, leafOf } from "../../base/collections/sum_tree.ts";
 import type { Users } from "./users.ts";
 
 const BRANCHES_PER_REQUEST = 16;

@@ -6,7 +6,7 @@ import { refused } from "../../protocol/response_error.ts";
 import { encodeChange, encodeTable } from "./formats.ts";
 import { PasswordCipher } from "./password_cipher.ts";
 import { bytesOf, type User } from "./user.ts";
-import { FAN_OUT } from "./user_tree.ts";
+import { FAN_OUT } from "../../base/collections/sum_tree.ts";
 import { NO_CHANGE, type Users } from "./users.ts";
 
 /** Asks AUTH_LIST_USERS for a copy. Apache ignores it, and an older rmq responds with the whole table. */
@@ -75,7 +75,7 @@ function idsIn(fields: Fields): number[] {
   throw refused(`${IDS_FIELD} must be up to ${MAX_IDS} whole numbers`);
 }
 
-function encodeSums(runs: readonly Float64Array[]): string {
+export function encodeSums(runs: readonly Float64Array[]): string {
   const bytes = Buffer.alloc(runs.length * FAN_OUT * 8);
   runs.forEach((sums, run) => sums.forEach((sum, at) => bytes.writeDoubleBE(sum, (run * FAN_OUT + at) * 8)));
   return bytes.toString("base64");

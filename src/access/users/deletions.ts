@@ -4,7 +4,7 @@
  * users without end, so the oldest names are forgotten: first those that no configuration is likely to have, and
  * never those that this server's has.
  */
-import { addDigest } from "./user_tree.ts";
+import { addDigest } from "../../base/collections/sum_tree.ts";
 
 export const MAX_DELETIONS = 1000;
 

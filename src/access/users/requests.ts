@@ -23,8 +23,8 @@ import type { Handler, Request } from "../../remoting/request.ts";
 import { auditChange } from "../audit.ts";
 import { COPY_FIELD, copyOf } from "./copy_parts.ts";
 import { formatResource, parseResource, RuleSet } from "./rules.ts";
-import { byUsername, infoOf, parseSecretJson, type User, userOf } from "./user.ts";
-import { FAN_OUT } from "./user_tree.ts";
+import { byUsername, infoOf, isSameUser, parseSecretJson, type User, userOf } from "./user.ts";
+import { FAN_OUT } from "../../base/collections/sum_tree.ts";
 import type { Users } from "./users.ts";
 
 /** More would not fit in a frame. */
@@ -32,8 +32,8 @@ const MAX_LISTED = 100_000;
 
 export interface UserRequestOptions {
   readonly users: Users;
-  /** Tools write to all brokers, and a slave may have copied the change from its master already. */
-  readonly isSlave: boolean;
+  /** Tools write to all brokers, and a slave or the catalog may have the change from another broker already. */
+  takesRepeats(): boolean;
   /** The super user who signed the request. Verified even if access control is off. */
   superUserOf(request: Request): User | undefined;
 }
@@ -69,7 +69,7 @@ export function userHandlers(options: UserRequestOptions): [number, Handler][] {
 
 /** Once there is a super user, also while access control is off. @param what is being changed */
 export function requireSuperUser(
-  { users, superUserOf }: Omit<UserRequestOptions, "isSlave">,
+  { users, superUserOf }: Omit<UserRequestOptions, "takesRepeats">,
   request: Request,
   what: string,
 ): void {
@@ -78,12 +78,14 @@ export function requireSuperUser(
   }
 }
 
-function createUser({ users, isSlave }: UserRequestOptions, request: Request): string {
+function createUser({ users, takesRepeats }: UserRequestOptions, request: Request): string {
   const username = usernameIn(request);
   const user = userOf({ ...userFromJson(parseSecretJson(request.body)), username });
   const known = users.get(username);
   if (known === undefined) users.put(user);
-  else if (!isSlave || known.secret !== user.secret) throw invalid("The user is existed");
+  else if (!takesRepeats() || !isSameUser({ ...user, rules: known.rules }, known)) {
+    throw invalid("The user is existed");
+  }
   return `created ${JSON.stringify(infoOf(user))}`;
 }
 
@@ -165,10 +167,10 @@ function putRules({ users }: UserRequestOptions, request: Request): string {
   return `set rules of ${subjectOf(username)}: ${JSON.stringify(rules)}`;
 }
 
-function deleteRules({ users, isSlave }: UserRequestOptions, request: Request): string {
+function deleteRules({ users, takesRepeats }: UserRequestOptions, request: Request): string {
   const user = subjectIn(users, request);
   const { list } = user.rules;
-  if (list.length === 0 && !isSlave) throw invalid("The acl is not exist.");
+  if (list.length === 0 && !takesRepeats()) throw invalid("The acl is not exist.");
   const policyType = optionalWord(POLICY_TYPES, request.fields?.policyType, "policy type") ?? "Custom";
   const resource = request.fields?.resource && formatResource(parseResource(request.fields.resource));
   const kept = resource

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a benchmark against a cluster: senders, consumers or both, on a topic that exists. */
+import { BENCH_GROUP_PREFIX } from "../../protocol/topic_name.ts";
 import { randomInt } from "node:crypto";
 import process from "node:process";
 import { setTimeout } from "node:timers/promises";
@@ -182,7 +183,7 @@ export class Bench {
       ...consume,
       cluster: this.#cluster,
       topic,
-      group: `rmq-bench-${this.#runId.toString(16)}`,
+      group: `${BENCH_GROUP_PREFIX}${this.#runId.toString(16)}`,
       masters: this.#mastersWith((queues) => readableQueueCount(queues), "read"),
       onMessages: (messages) => this.#onMessages(messages),
     });

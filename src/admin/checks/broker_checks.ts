@@ -22,6 +22,8 @@ const OBSTACLE_CODES = {
   diskHangs: "brokerDiskHangs",
   replaced: "twoMasters",
   accessLease: "accessLeaseLapsed",
+  // `doctor` asks every server about the catalog.
+  catalog: undefined,
   tooFewSlaves: undefined,
   notInSync: undefined,
 } as const satisfies Record<Obstacle["cause"], ClusterFinding["code"] | undefined>;

@@ -226,7 +226,8 @@ export async function applyTopicDelete(
   deletion: TopicDeletion,
 ): Promise<Answers<Broker, void>> {
   const { topic, brokers } = deletion;
-  const done = await cluster.each(brokers, (broker) => deleteTopic(broker, topic));
+  const onAllSets = await cluster.catalogSet() !== undefined;
+  const done = await cluster.each(brokers, (broker) => deleteTopic(broker, topic, { onAllSets }));
   await deleteRoutes(cluster, topic, brokersOf(done));
   await changeOrder(cluster, topic, (queues) => {
     const names = deletion.cluster === undefined ? [...queues.keys()] : brokerNames(done);
@@ -244,4 +245,12 @@ export async function deleteRoutes(
   for (const clusterName of new Set(brokers.map((broker) => broker.cluster))) {
     await cluster.eachNameServer((nameServer) => nameServer.deleteTopic(topic, clusterName));
   }
+}
+
+/** For a topic that one master has deleted. Name servers can only drop the routes of a whole cluster. */
+export async function deleteRoutesIfUnused(cluster: Cluster, topic: string, master: Broker): Promise<void> {
+  const masters = await cluster.masters({ cluster: master.cluster });
+  const configs = await cluster.each(masters, (one) => topicConfigOf(one, topic));
+  const isUnused = configs.length === masters.length && configs.every(([, config]) => config === undefined);
+  if (isUnused) await deleteRoutes(cluster, topic, [master]);
 }

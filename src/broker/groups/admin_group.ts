@@ -34,9 +34,19 @@ import type { Groups } from "./groups.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
+/** The catalog's part in the changes of groups. Both reject with ResponseError. */
+export interface SharedGroups {
+  /** Changes the groups that all sets share. @returns the others */
+  putGroups(request: Request, configs: readonly GroupConfig[]): Promise<GroupConfig[]>;
+  dropGroups(request: Request, groups: readonly string[]): Promise<void>;
+}
+
+type Outcome = Response | Promise<Response>;
+
 export interface AdminGroupOptions {
   clock: Clock;
   groups: Groups;
+  shared?: SharedGroups | undefined;
   removeOffsets: (group: string) => void;
   beforeReceive?: (topic: string, group: string) => void;
   removeStatistics: (group: string) => void;
@@ -56,15 +66,25 @@ export function adminGroupHandlers(options: AdminGroupOptions): [number, Returni
     ],
     [RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, (request) => allGroupConfig(options, request)],
     [RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, (request) => getGroupConfig(options, request)],
-    [RequestCode.DELETE_SUBSCRIPTIONGROUP, (request) => deleteGroup(options, request)],
-    [RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST, (request) => deleteGroupList(options, request)],
+    [RequestCode.DELETE_SUBSCRIPTIONGROUP, (request) => {
+      const { groupName, cleanOffset } = deleteGroupRequest.decode(request.fields);
+      return deleteGroups(options, request, { groupNames: [groupName], cleanOffset });
+    }],
+    [
+      RequestCode.DELETE_SUBSCRIPTION_GROUP_LIST,
+      (request) => deleteGroups(options, request, decodeGroupDeletions(request.body)),
+    ],
     [RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN, (request) => forbid(options, request)],
   ];
 }
 
 const SUCCESS: Response = { code: ResponseCode.SUCCESS };
 
-function update({ groups }: AdminGroupOptions, request: Request, configs: readonly GroupConfig[]): Response {
+function update(
+  { groups, shared }: AdminGroupOptions,
+  request: Request,
+  configs: readonly GroupConfig[],
+): Outcome {
   for (const { groupName, retryQueueNums } of configs) {
     requireGroupName(groupName);
     if (retryQueueNums > MAX_QUEUE_COUNT) {
@@ -74,12 +94,15 @@ function update({ groups }: AdminGroupOptions, request: Request, configs: readon
       );
     }
   }
-  groups.update(...configs);
-  logger.info("groups {names} updated by {peer}", {
-    names: configs.map(({ groupName }) => groupName),
-    peer: formatAddress(request.connection.remote),
-  });
-  return SUCCESS;
+  const changeHere = (own: readonly GroupConfig[]) => {
+    groups.update(...own);
+    logger.info("groups {names} updated by {peer}", {
+      names: configs.map(({ groupName }) => groupName),
+      peer: formatAddress(request.connection.remote),
+    });
+    return SUCCESS;
+  };
+  return shared?.putGroups(request, configs).then(changeHere) ?? changeHere(configs);
 }
 
 async function allGroupConfig(
@@ -127,23 +150,24 @@ function getGroupConfig({ groups, beforeReceive }: AdminGroupOptions, request: R
 }
 
 /** Succeeds for an unknown group too, and removes the offsets that an earlier attempt left. */
-function deleteGroup(
+function deleteGroups(
   options: AdminGroupOptions,
   request: Request,
-  { groupName, cleanOffset } = deleteGroupRequest.decode(request.fields),
-): Response {
-  options.groups.delete(groupName);
-  if (cleanOffset) options.removeOffsets(groupName);
-  options.removeStatistics(groupName);
-  const peer = formatAddress(request.connection.remote);
-  logger.info("group {group} deleted by {peer}", { group: groupName, peer });
-  return SUCCESS;
-}
-
-function deleteGroupList(options: AdminGroupOptions, request: Request): Response {
-  const { groupNames, cleanOffset } = decodeGroupDeletions(request.body);
-  for (const groupName of groupNames) deleteGroup(options, request, { groupName, cleanOffset });
-  return SUCCESS;
+  { groupNames, cleanOffset }: ReturnType<typeof decodeGroupDeletions>,
+): Outcome {
+  const deleteHere = () => {
+    for (const group of groupNames) {
+      options.groups.delete(group);
+      if (cleanOffset) options.removeOffsets(group);
+      options.removeStatistics(group);
+      logger.info("group {group} deleted by {peer}", {
+        group,
+        peer: formatAddress(request.connection.remote),
+      });
+    }
+    return SUCCESS;
+  };
+  return options.shared?.dropGroups(request, groupNames).then(deleteHere) ?? deleteHere();
 }
 
 function forbid({ groups }: AdminGroupOptions, request: Request): Response {

@@ -153,15 +153,14 @@ export class Groups {
    * @throws ResponseError if an attribute is invalid or the write fails
    */
   update(...requested: readonly GroupConfig[]): void {
-    const configs = requested.map((wanted) => {
-      const current = this.#groups.get(wanted.groupName);
-      return {
-        ...wanted,
-        attributes: alterAttributes(GROUP_ATTRIBUTES, current?.attributes, wanted.attributes),
-      };
-    });
+    this.define(
+      requested.map((wanted) => alteredGroup(this.#groups.get(wanted.groupName)?.attributes, wanted)),
+    );
+  }
+
+  /** Like `update`, for complete configurations that need no check. @throws ResponseError if the write fails */
+  define(configs: readonly GroupConfig[]): void {
     if (configs.length === 0) return;
-    configs.filter(broadcasts).forEach(requireMayBroadcast);
     const before = configs.map((config) => this.#groups.get(config.groupName));
     this.#change(configs.map((config) => ({ ...this.#row(config.groupName), config })));
     for (const [i, { groupName, ...config }] of configs.entries()) {
@@ -281,6 +280,19 @@ export class Groups {
       throw error;
     }
   }
+}
+
+/**
+ * The group that a request makes, whose attributes are changes.
+ * @param attributes undefined for a new group @throws ResponseError
+ */
+export function alteredGroup(
+  attributes: ReadonlyMap<string, string> | undefined,
+  wanted: GroupConfig,
+): GroupConfig {
+  const config = { ...wanted, attributes: alterAttributes(GROUP_ATTRIBUTES, attributes, wanted.attributes) };
+  if (broadcasts(config)) requireMayBroadcast(config);
+  return config;
 }
 
 /** @throws ResponseError */

@@ -9,6 +9,7 @@ export interface ObstacleSources {
   readonly store: Pick<MessageStore, "trouble" | "refusal" | "hangingSync">;
   readonly durability: Pick<Durability, "slaveProblem">;
   readonly lacksAccessLease: () => boolean;
+  readonly catalogObstacle: () => string | undefined;
   readonly replicaSet: { readonly isOutOfSync: boolean };
 }
 
@@ -28,6 +29,8 @@ export function obstacleOf(sources: ObstacleSources): Obstacle | undefined {
       text: "clients are refused: the access lease has lapsed (accessLeaseTime)",
     };
   }
+  const ofCatalog = sources.catalogObstacle();
+  if (ofCatalog !== undefined) return { cause: "catalog", text: `clients are refused: ${ofCatalog}` };
   // A supervisor stops the next member once this one is ready.
   if (replicaSet.isOutOfSync) return { cause: "notInSync", text: "this slave is not in sync with a master" };
   const { slaveProblem } = durability;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** AUTO_CREATE_TOPIC: creates a topic for JMS and gRPC, under the rules for a remoting producer's first send. */
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
+import { DEFAULT_TOPIC, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type AutoCreateTopicRequest, autoCreateTopicRequest } from "../../protocol/headers/admin_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -13,7 +13,13 @@ import type { Topics } from "../topics/topics.ts";
 import { requireWritableBroker } from "./send_target.ts";
 
 export interface AutoCreateOptions {
-  readonly topics: Pick<Topics, "createForSend">;
+  readonly topics: Pick<Topics, "has" | "createForSend" | "proposeForSend">;
+  readonly catalog?: {
+    readonly shared: {
+      decidesTopic(topic: string): boolean;
+      createTopic(config: TopicConfig, queueCount: number): Promise<void>;
+    };
+  } | undefined;
   readonly published: () => Promise<void>;
   readonly settings: () => Pick<BrokerSettings, "brokerPermission" | "brokerRole">;
 }
@@ -22,7 +28,7 @@ const MESSAGE_TYPES = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LI
 
 /** @returns false if the rules forbid it @throws ResponseError */
 export async function autoCreateTopic(
-  { topics, published, settings }: AutoCreateOptions,
+  { topics, catalog, published, settings }: AutoCreateOptions,
   { topic, queueCount, messageType }: AutoCreateTopicRequest,
 ): Promise<boolean> {
   if (settings().brokerRole === "SLAVE") {
@@ -35,6 +41,10 @@ export async function autoCreateTopic(
     throw refused("unknown message type");
   }
   const attributes = new Map(messageType === undefined ? [] : [["message.type", messageType]]);
+  if (catalog?.shared.decidesTopic(topic) && !topics.has(topic)) {
+    const config = topics.proposeForSend(topic, DEFAULT_TOPIC, queueCount, 0, attributes);
+    if (config !== undefined) await catalog.shared.createTopic(config, queueCount);
+  }
   if (isInternalTopic(topic) || !topics.createForSend(topic, DEFAULT_TOPIC, queueCount, 0, attributes)) {
     return false;
   }

@@ -13,7 +13,7 @@ import { realPlaceOf } from "../../store/record_draft.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import { keepsInnerBatches } from "../topics/queue_kinds.ts";
-import type { Topics } from "../topics/topics.ts";
+import { closedError, type Topics } from "../topics/topics.ts";
 import { isHalf } from "../transactions/half.ts";
 import { illegal } from "./draft_rules.ts";
 import { priorityOf } from "./priority.ts";
@@ -76,6 +76,7 @@ export class SendTarget {
       }
       config = this.#createTopic(send);
     }
+    if (config.closedPerm !== undefined) throw closedError(topic);
     if (topic === TIMER_TOPIC) this.#requireRolled(properties);
     const queueCount = Math.max(config.readQueueNums, config.writeQueueNums);
     if (send.queueId >= queueCount) {
@@ -126,7 +127,8 @@ export class SendTarget {
     if (!isWritable(brokerPermission)) return false;
     if (acceptSendsFromMs > 0 && acceptSendsFromMs > this.#clock.nowMs()) return false;
     const config = this.#topics.get(topic);
-    return config !== undefined && storesPlainly(config) && this.#topics.mappings.get(topic) === undefined &&
+    return config !== undefined && config.closedPerm === undefined && storesPlainly(config) &&
+      this.#topics.mappings.get(topic) === undefined &&
       (queueId < config.readQueueNums || queueId < config.writeQueueNums);
   }
 

@@ -57,10 +57,21 @@ export interface TopicDependents {
   addQueues(topic: string, fromId: number, endId: number): void;
 }
 
+/** The catalog's part in the changes of topics. Both reject with ResponseError. */
+export interface SharedTopics {
+  /** Makes the part of a change that all sets share. @returns the part that is left to this set */
+  putTopics(request: Request, configs: readonly TopicConfig[]): Promise<TopicConfig[]>;
+  /** Takes the topics out of the catalog, and then calls `deleteHere`. */
+  dropTopics(request: Request, topics: readonly string[], deleteHere: () => void): Promise<void>;
+}
+
+type Outcome = Response | Promise<Response>;
+
 export interface AdminTopicOptions {
   clock: Clock;
   brokerName: string;
   topics: Topics;
+  shared?: SharedTopics | undefined;
   belongings: TopicDependents;
   queues: Pick<MessageStore, "minOffset" | "maxOffset" | "storeTimestampOf">;
   /** Messages per second put into a topic. */
@@ -116,13 +127,26 @@ function configOf(request: Request): TopicConfig {
   });
 }
 
-function updateTopic(options: AdminTopicOptions, request: Request): Response {
+function updateTopic(options: AdminTopicOptions, request: Request): Outcome {
   const config = configOf(request);
-  requireChangeable(options, config);
-  change(options, config);
-  const peer = formatAddress(request.connection.remote);
-  logger.info("topic {topic} updated by {peer}", { topic: config.topicName, peer });
-  return SUCCESS;
+  return update(options, request, [config], (peer) => {
+    logger.info("topic {topic} updated by {peer}", { topic: config.topicName, peer });
+  });
+}
+
+function update(
+  options: AdminTopicOptions,
+  request: Request,
+  configs: readonly TopicConfig[],
+  log: (peer: string) => void,
+): Outcome {
+  for (const config of configs) requireChangeable(options, config);
+  const changeHere = (own: readonly TopicConfig[]) => {
+    change(options, ...own);
+    log(formatAddress(request.connection.remote));
+    return SUCCESS;
+  };
+  return options.shared?.putTopics(request, configs).then(changeHere) ?? changeHere(configs);
 }
 
 function updateStaticTopic(options: AdminTopicOptions, request: Request): Response {
@@ -156,14 +180,12 @@ function updateStaticTopic(options: AdminTopicOptions, request: Request): Respon
   return SUCCESS;
 }
 
-function updateTopicList(options: AdminTopicOptions, request: Request): Response {
+function updateTopicList(options: AdminTopicOptions, request: Request): Outcome {
   const configs = asArray(parseJsonObject(request.body).topicConfigList)
     .map((item) => topicConfigFromJson(item));
-  for (const config of configs) requireChangeable(options, config);
-  change(options, ...configs);
-  const peer = formatAddress(request.connection.remote);
-  logger.info("{count} topics updated by {peer}", { count: configs.length, peer });
-  return SUCCESS;
+  return update(options, request, configs, (peer) => {
+    logger.info("{count} topics updated by {peer}", { count: configs.length, peer });
+  });
 }
 
 /** Atomic. @throws ResponseError */
@@ -182,11 +204,16 @@ function change({ topics, belongings }: AdminTopicOptions, ...configs: readonly 
 }
 
 /** Succeeds for an unknown topic too, and removes the leftovers of an earlier attempt. */
-function deleteTopics(options: AdminTopicOptions, request: Request, topics: readonly string[]): Response {
+function deleteTopics(options: AdminTopicOptions, request: Request, topics: readonly string[]): Outcome {
   for (const topic of topics) {
     if (topic.trim() === "") throw invalid("The specified topic is blank.");
     if (options.protectSystemTopics() && options.topics.isSystemTopic(topic)) throw conflict(topic);
   }
+  const here = () => deleteHere(options, request, topics);
+  return options.shared?.dropTopics(request, topics, here).then(() => SUCCESS) ?? here();
+}
+
+function deleteHere(options: AdminTopicOptions, request: Request, topics: readonly string[]): Response {
   const names = topics.flatMap((topic) => [topic, ...ownRetryTopics(options, topic)]);
   // The table last: after a crash, a recreated topic must find neither old offsets nor old messages.
   for (const name of names) options.belongings.forget(name);

@@ -11,8 +11,16 @@ import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
-import { isInheritable, Perm, type TopicConfig, topicConfig } from "../../protocol/bodies/topic_config.ts";
+import {
+  catalogMembersOf,
+  isInheritable,
+  Perm,
+  type TopicConfig,
+  topicConfig,
+} from "../../protocol/bodies/topic_config.ts";
 import type { TopicQueueMapping } from "../../protocol/bodies/topic_queue_mapping.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import type { Files } from "../../store/files/files.ts";
 import { alterAttributes, requireFitAttributes } from "./attributes.ts";
 import { Mappings } from "./static/mappings.ts";
@@ -58,6 +66,8 @@ const MAX_AUTO_CREATED = 100_000;
 export class Topics {
   /** The queue mappings of static topics. */
   readonly mappings: Mappings;
+  /** False for a topic that only the catalog creates. */
+  mayCreateForSend = (_topic: string) => true;
   readonly #file: TopicsFile;
   readonly #clock: Clock;
   readonly #maxAutoCreated: number;
@@ -145,14 +155,24 @@ export class Topics {
    */
   update(...requested: readonly TopicConfig[]): void {
     const changed: TopicConfig[] = [];
-    for (const wanted of requested) {
+    for (const { catalogId: _id, closedPerm: _perm, ...wanted } of requested) {
       const current = this.#table.get(wanted.topicName);
       const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
-      const config = { ...wanted, attributes };
+      // Without a catalog, an update is the way to open a topic that one has closed.
+      const { closedPerm: _, ...listed } = catalogMembersOf(current);
+      const config = { ...wanted, attributes, ...listed };
       requireFitAttributes(config, wanted.attributes);
       if (current === undefined || !isSame(current, config)) changed.push(config);
     }
     this.#put(changed);
+  }
+
+  /** Like `update`, for complete configurations that need no check. @throws ResponseError if the write fails */
+  define(configs: readonly TopicConfig[]): void {
+    this.#put(configs.filter((config) => {
+      const current = this.#table.get(config.topicName);
+      return current === undefined || !isSame(current, config);
+    }));
   }
 
   /**
@@ -165,7 +185,9 @@ export class Topics {
     this.mappings.set(config.topicName, mapping);
     // Even if it is unchanged: name servers take a mapping only with a new version of the table.
     this.#put([
-      current === undefined ? config : { ...config, order: current.order, attributes: current.attributes },
+      current === undefined
+        ? config
+        : { ...config, order: current.order, attributes: current.attributes, ...catalogMembersOf(current) },
     ]);
   }
 
@@ -184,24 +206,34 @@ export class Topics {
   }
 
   /**
-   * Returns a send's topic, creating it from the client's template if needed. Undefined if the template is
-   * missing or not inheritable, the topic would have no queues, or the table is full.
+   * Returns a send's topic, creating it as `proposeForSend` says if needed.
    * @throws ResponseError if the write fails
    */
-  createForSend(
+  createForSend(...given: Parameters<Topics["proposeForSend"]>): TopicConfig | undefined {
+    const [topic] = given;
+    const existing = this.#table.get(topic);
+    if (existing !== undefined || !this.mayCreateForSend(topic)) return existing;
+    const config = this.proposeForSend(...given);
+    if (config !== undefined) this.#put([config]);
+    return config;
+  }
+
+  /**
+   * The topic that a send would create from the client's template. Undefined if the template is missing or not
+   * inheritable, the topic would have no queues, or the table is full.
+   */
+  proposeForSend(
     topic: string,
     defaultTopic: string,
     clientQueueCount: number,
     topicSysFlag: number,
     attributes: ReadonlyMap<string, string> = new Map(),
   ): TopicConfig | undefined {
-    const existing = this.#table.get(topic);
-    if (existing !== undefined) return existing;
     const template = this.#template(defaultTopic);
     if (template === undefined) return undefined;
     const queueCount = Math.min(clientQueueCount, template.writeQueueNums);
     if (queueCount <= 0 || this.#isFull(topic)) return undefined;
-    const config = topicConfig(topic, {
+    return topicConfig(topic, {
       readQueueNums: queueCount,
       writeQueueNums: queueCount,
       perm: template.perm & ~Perm.INHERIT,
@@ -209,8 +241,6 @@ export class Topics {
       topicFilterType: template.topicFilterType,
       attributes,
     });
-    this.#put([config]);
-    return config;
   }
 
   /**
@@ -370,9 +400,17 @@ export class Topics {
   }
 }
 
+/** NO_PERMISSION makes producers try another broker. */
+export function closedError(topic: string): ResponseError {
+  return new ResponseError(
+    ResponseCode.NO_PERMISSION,
+    `the topic ${topic} is closed on this broker, because it was deleted in the catalog; see rmq catalog status`,
+  );
+}
+
 function isSame(a: TopicConfig, b: TopicConfig): boolean {
   return a.readQueueNums === b.readQueueNums && a.writeQueueNums === b.writeQueueNums && a.perm === b.perm &&
     a.topicFilterType === b.topicFilterType && a.topicSysFlag === b.topicSysFlag && a.order === b.order &&
-    a.attributes.size === b.attributes.size &&
+    a.catalogId === b.catalogId && a.closedPerm === b.closedPerm && a.attributes.size === b.attributes.size &&
     [...a.attributes].every(([name, value]) => b.attributes.get(name) === value);
 }

@@ -69,6 +69,11 @@ export const FAMILIES: readonly Family[] = [
     load: async () => (await import("./access/quota_commands.ts")).quotaCommands,
   },
   {
+    name: "catalog",
+    summary: "Inspect, adopt and recover the cluster's catalog",
+    load: async () => (await import("./catalog_commands.ts")).catalogCommands,
+  },
+  {
     name: "kv",
     summary: "Manage the key-value store of name servers",
     load: async () => (await import("./kv_commands.ts")).kvCommands,

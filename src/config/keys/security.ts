@@ -60,6 +60,10 @@ const keysOfBothRoles = {
     .doc(
       "The `accessKey` and `secretKey` that sign this server's own requests; created as a super user, unless it was deleted.",
     ),
+  catalogSet: key(text("brokerName"), undefined).as("catalogSet", (name) => name?.trim() || undefined)
+    .doc(
+      "Only in rmq. The broker set that keeps [the catalog](../operate/catalog.md) of users, quotas, topics and groups for all servers.",
+    ),
   authenticationWhitelist: key(text(), undefined).as("authenticationWhitelist", requestList)
     .doc(
       "Request codes or gRPC message names, separated by commas, that need no signature unless they need a right.",
@@ -133,6 +137,16 @@ function accessProblem(values: Readonly<Record<string, unknown>>) {
 }
 
 export function accessContradiction(values: Readonly<Record<string, unknown>>) {
+  const { catalogSet, innerClientAuthenticationCredentials: inner } = values as Record<
+    string,
+    string | undefined
+  >;
+  if (catalogSet?.trim() && !credentialsIn(inner, CREDENTIAL_KEYS.innerClientAuthenticationCredentials)) {
+    return {
+      key: "catalogSet",
+      reason: "it needs innerClientAuthenticationCredentials, the same on all servers",
+    };
+  }
   const switches = [
     "authenticationEnabled",
     "authorizationEnabled",

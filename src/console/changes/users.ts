@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { accessRemedy, changeAccess } from "../../admin/catalog/access_changes.ts";
 import type { Broker, Cluster } from "../../admin/cluster.ts";
 import { userServers } from "../../admin/user_servers.ts";
 import {
@@ -55,7 +56,7 @@ interface UserChange {
 }
 
 /**
- * Each broker keeps its own users and quotas, so a change goes to all of them, slaves included.
+ * Each broker has users and quotas, so a change concerns all of them, slaves included.
  * @param serversOf by default the servers that have users, which name servers may be too
  */
 export async function planOf(
@@ -64,7 +65,7 @@ export async function planOf(
   { effect, read, after, write }: UserChange,
   serversOf = userServers,
 ): Promise<Plan> {
-  await cluster.willChange(input.choice);
+  await cluster.willChange(input.choice, await accessRemedy(cluster));
   const states = await cluster.each(await serversOf(cluster, input.choice), read);
   const brokers = states.map(([broker]) => broker);
   return {
@@ -73,7 +74,7 @@ export async function planOf(
       states.map(([broker, before]) => ({ broker, before, after: after(before) })),
       (values) => values,
     ),
-    apply: (cluster) => answersOf(cluster.each(brokers, write)),
+    apply: (cluster) => answersOf(changeAccess(cluster, brokers, write)),
   };
 }
 

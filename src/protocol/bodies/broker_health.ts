@@ -17,6 +17,7 @@ const OBSTACLE_CAUSES = [
   "replaced",
   "tooFewSlaves",
   "accessLease",
+  "catalog",
   /** A slave of a controlled set could not take over. */
   "notInSync",
 ] as const;

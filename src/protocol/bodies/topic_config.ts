@@ -15,6 +15,10 @@ export interface TopicConfig {
   readonly order: boolean;
   /** Such as `message.type` to `FIFO`, without the `+` or `-` prefix used in requests. */
   readonly attributes: ReadonlyMap<string, string>;
+  /** Only in rmq: the id of the catalog's row that the topic comes from. */
+  readonly catalogId?: string;
+  /** Only in rmq: set while the topic is closed, to the permission that it had. `perm` is then 0. */
+  readonly closedPerm?: number;
 }
 
 /** The template for automatically created topics. [RMQ TopicValidator.AUTO_CREATE_TOPIC_KEY_TOPIC] */
@@ -84,6 +88,7 @@ export function topicConfig(
 export function topicConfigToJson(config: TopicConfig): Record<string, unknown> {
   return {
     attributes: config.attributes,
+    ...catalogMembersOf(config),
     order: config.order,
     perm: config.perm,
     readQueueNums: config.readQueueNums,
@@ -97,7 +102,7 @@ export function topicConfigToJson(config: TopicConfig): Record<string, unknown> 
 /** Absent members get their defaults; `topicName` falls back to the key under which the value was found. */
 export function topicConfigFromJson(value: Json | undefined, topicName = ""): TopicConfig {
   const object = asObject(value);
-  return topicConfig(asText(object.topicName, topicName), {
+  const config = topicConfig(asText(object.topicName, topicName), {
     readQueueNums: asInteger(object.readQueueNums, 16),
     writeQueueNums: asInteger(object.writeQueueNums, 16),
     perm: asInteger(object.perm, Perm.READ | Perm.WRITE),
@@ -106,6 +111,18 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
     order: asBoolean(object.order, false),
     attributes: asTextMap(object.attributes),
   });
+  if (typeof object.catalogId !== "string") return config;
+  const closed = typeof object.closedPerm === "number" ? { closedPerm: object.closedPerm } : {};
+  return { ...config, catalogId: object.catalogId, ...closed };
+}
+
+/** The members that the catalog has set. */
+export function catalogMembersOf(
+  config: TopicConfig | undefined,
+): Pick<TopicConfig, "catalogId" | "closedPerm"> {
+  if (config?.catalogId === undefined) return {};
+  const { catalogId, closedPerm } = config;
+  return closedPerm === undefined ? { catalogId } : { catalogId, closedPerm };
 }
 
 /** The `topicConfigTable` of several bodies and of `topics.json`. Can be stringified only once. */

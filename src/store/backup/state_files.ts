@@ -36,7 +36,7 @@ const LOCAL_FILES = [
   RESTORED_FILE,
 ];
 /** Tables that only define names. They are read after the log's end, so that they cover every message. */
-const DEFINITIONS = /^(config|rmq)\/(topics|subscriptionGroup|topicQueueMapping)\./;
+const DEFINITIONS = /^(config|rmq)\/(topics|subscriptionGroup|topicQueueMapping|catalog)\./;
 const DELETED_TOPICS = "rmq/deleted_topics.json";
 const TRIES = 20;
 const RETRY_MS = 50;

@@ -144,6 +144,43 @@ export const ACCESS_CASES: Cases = {
     assert.equal(JSON.parse((await t.run("acl check shop --send bank-ledger --json")).out).allowed, false);
   },
 
+  async "catalog status"(t) {
+    const { home, servers } = await t.query("catalog status");
+    assert.equal(home, t.shop.production.site.description.catalogSet);
+    assert.deepEqual(pluck(servers, "state"), Array(t.userServerCount).fill(home ? "current" : "off"));
+  },
+
+  async "catalog adopt"(t) {
+    if (t.isTeam) return assert.equal((await t.run("catalog adopt --yes")).status, 1);
+    const { status, err } = await t.run("catalog adopt --yes");
+    if (t.isStopped) assert.match(err, /broker-b[^]*every server must answer/);
+    else if (t.shop.production.site.description.catalogSet === undefined) {
+      assert.match(err, /no server has catalogSet/);
+    } else assert.equal(status, 0, err);
+  },
+
+  async "catalog reopen"(t) {
+    assert.match(
+      (await t.run(`catalog reopen ${await t.topic(1)} broker-a --yes`)).err,
+      /is not closed on broker-a/,
+    );
+  },
+
+  async "catalog discard"(t) {
+    const topic = await t.topic(1);
+    assert.match((await t.run(`catalog discard ${topic} broker-a --yes`)).err, /is not closed on broker-a/);
+    await t.admin(`topic show ${topic}`);
+  },
+
+  async "topic spread"(t) {
+    const topic = t.name();
+    await t.admin(`topic create ${topic} --queues 1 --broker broker-a`);
+    if (t.isStopped) {
+      return assert.match((await t.run("topic spread broker-a --yes")).err, /nothing was changed/);
+    }
+    assert.deepEqual((await t.one(`topic spread broker-b ${topic} --yes`)).added, [topic]);
+  },
+
   async "quota list"(t) {
     const { quotas } = await t.query("quota list --user shop");
     assert.deepEqual(quotas.map(({ limit, brokers }) => [limit, brokers.length]), [[500, t.members.length]]);

@@ -84,6 +84,11 @@ export class ChangeNotices {
     );
   }
 
+  /** Resolves once the slaves have the current tables, or the wait for them is over. */
+  async confirmTables(): Promise<void> {
+    if (this.#listeners.size > 0) await this.#whenCopied({ code: ResponseCode.SUCCESS });
+  }
+
   #change(handler: Handler, request: Request): ReturnType<Handler> {
     const outcome = handler(request);
     const hasSlaves = this.#listeners.size > 0 || this.#slaves().size > 0;

@@ -101,6 +101,7 @@ export class ReplicaSet {
   /** Master only. */
   readonly #others: OtherMasters | undefined;
   #timer: Timer | undefined;
+  #notices: ChangeNotices | undefined;
   #minBrokerId: number | undefined;
 
   constructor(options: ReplicaSetOptions) {
@@ -236,13 +237,19 @@ export class ReplicaSet {
   serve(dispatch: Dispatch): void {
     const { clock, settings, knownSlaves } = this.#options;
     if (knownSlaves === undefined) return;
-    new ChangeNotices({
+    this.#notices = new ChangeNotices({
       clock,
       // By default 2 s, so that a change is answered within the 3 s that clients wait.
       waitMs: settings.slaveTimeoutMs * 2 / 3,
       knownSlaves: () => knownSlaves.addresses,
       onSlaveConnected: () => void this.#rememberSlaves(knownSlaves),
-    }).serve(dispatch);
+    });
+    this.#notices.serve(dispatch);
+  }
+
+  /** For a change that no request has made. Resolves once the slaves have copied it, as far as the set waits for that. */
+  async confirmTables(): Promise<void> {
+    await this.#notices?.confirmTables();
   }
 
   /** A slave starts to follow its master; a master starts to track its slaves. */

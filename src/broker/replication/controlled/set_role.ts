@@ -216,6 +216,11 @@ export class SetRole implements ReplicaRole {
     ]);
   }
 
+  /** Rejects unless the in-sync slaves copy the current tables in time. */
+  async confirmTables(): Promise<void> {
+    await this.#feed?.whenCopied({ code: ResponseCode.SUCCESS }, false);
+  }
+
   /** Before a planned stop or election, gives the slaves the latest consumer offsets, so that less is delivered twice. */
   async handOver(): Promise<void> {
     await this.#feed?.handOver();

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { UsageError } from "../../../base/usage_error.ts";
 import { memberName } from "../../../admin/cluster.ts";
+import { accessRemedy, changeAccess } from "../../../admin/catalog/access_changes.ts";
 import { changeQuota, type ClusterQuota, mergeQuotaUses, quotaUses } from "../../../admin/quotas.ts";
 import {
   countsBytes,
@@ -122,8 +123,12 @@ async function changeOnAll(
   change: QuotaChange,
 ): Promise<void> {
   // Rejects an ambiguous cluster, and reports an offline master: it would undo the change on its slaves.
-  if (given.broker === undefined) await cluster.mastersToChange(given);
-  const answers = await cluster.each(await cluster.brokers(given), (broker) => changeQuota(broker, change));
+  if (given.broker === undefined) await cluster.mastersToChange(given, await accessRemedy(cluster));
+  const answers = await changeAccess(
+    cluster,
+    await cluster.brokers(given),
+    (broker) => changeQuota(broker, change),
+  );
   const brokers = answers.map(([broker]) => memberName(broker));
   const { type, name } = change;
   if (out.isJson) await out.json({ type, name, brokers, failures: cluster.failures });

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Each broker, and each name server that requires signatures, has its own table of users. */
+/** Each broker, and each name server that requires signatures, has a table of users. */
+import { accessRemedy, changeAccess } from "../../../admin/catalog/access_changes.ts";
 import { type Broker, memberName } from "../../../admin/cluster.ts";
 import { userServers } from "../../../admin/user_servers.ts";
 import { type brokerOptions, type Context, FAILURES } from "../command.ts";
@@ -22,8 +23,8 @@ export async function changeEverywhere(
 ): Promise<void> {
   const { cluster, given, out } = context;
   // Rejects an ambiguous cluster, and reports an offline master: it would undo the change on its slaves.
-  if (given.broker === undefined) await cluster.mastersToChange(given, remedy);
-  const servers = (await cluster.each(await userServers(cluster, given), change)).map(([server]) =>
+  if (given.broker === undefined) await cluster.mastersToChange(given, await accessRemedy(cluster, remedy));
+  const servers = (await changeAccess(cluster, await userServers(cluster, given), change)).map(([server]) =>
     memberName(server)
   );
   if (out.isJson) await out.json({ ...json, servers, failures: cluster.failures });

@@ -16,6 +16,7 @@ import { parseAddress } from "../../../remoting/host_address.ts";
 import { haRuntimeInfo } from "../../../requests/brokers.ts";
 import { metadataOf } from "../../../requests/controllers.ts";
 import { NameServerApi } from "../../../requests/name_server_api.ts";
+import { serversWithoutCatalog } from "./catalog.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import { requireEtcdMember } from "./etcd_members.ts";
 import { type Server, serversOf } from "./servers.ts";
@@ -101,7 +102,11 @@ export async function ailmentsOf(site: Site, cluster: Cluster, scope: Scope): Pr
       );
     }
   }
-  return found;
+  const waiting = found.length > 0 ? [] : await serversWithoutCatalog(site, cluster, servers);
+  return [
+    ...found,
+    ...waiting.map(({ server, problem }) => ailment(server, `it lacks the catalog: ${problem ?? "copying"}`)),
+  ];
 }
 
 async function askNameServer(site: Site, cluster: Cluster, server: Server) {

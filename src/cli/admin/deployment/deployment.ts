@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { parse } from "yaml";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { confirm } from "../../command/confirm.ts";
+import { recoverCatalog } from "./catalog.ts";
 import { asAdministrator, asInnerUser, saveContext } from "./administrator.ts";
 import { descriptionFile, descriptionOf, hasFailover, readDocument } from "./description.ts";
 import { rejoinEtcd } from "./etcd_members.ts";
@@ -128,6 +129,7 @@ export class Deployment {
       const rollout = rolloutOn(this.fleet, site, cluster, scope);
       const { running } = rollout;
       await this.#bringUp(rollout);
+      if (command === "restore") await running.withRetries(() => recoverCatalog(site, cluster));
       if (resetsAccounts) {
         await setAdministratorPassword(running, readFileSync(join(site.folder, ADMIN_SECRET), "utf8").trim());
       }

@@ -71,6 +71,8 @@ const schema = v.strictObject({
   hosts,
   nameServers: hosts,
   sets: v.pipe(v.array(brokerSet), v.nonEmpty("must have a broker set")),
+  /** The set that keeps the catalog. */
+  catalogSet: v.optional(name),
   certificatesValidUntil: v.pipe(v.string(), v.isoDate("must be a date such as 2030-12-31")),
   /** Further names in every host's certificate, such as a load balancer's. */
   certificateNames: v.optional(hosts),
@@ -189,6 +191,10 @@ function contradiction(description: Description): string | undefined {
     if (size === 1 && length > 1) {
       return `${name} has ${length} hosts, but the layout ${layout} has no slaves`;
     }
+  }
+  const { catalogSet } = description;
+  if (catalogSet !== undefined && !sets.some(({ name }) => name === catalogSet)) {
+    return `catalogSet names ${catalogSet}, which is not in sets; see docs/operate/catalog.md to move the catalog`;
   }
   if (etcd !== undefined && !hasFailover(description)) return `the layout ${layout} does not use etcd`;
   if (hasOwnEtcd(description) && nameServers.length < 3) return "etcd needs three hosts in nameServers";

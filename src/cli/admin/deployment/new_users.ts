@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Every name server and every set keeps its own users. New and emptied servers get them from an older set. */
+/** Without a catalog, every name server and every set keeps its own users. New and emptied servers get them from an older set. */
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { readUsers, writeUsers } from "../../../admin/user_copy.ts";
 import { deleteUser, findUsers, updateUser } from "../../../admin/users.ts";
 import type { AdminPeer } from "../../../requests/ask.ts";
 import type { Output } from "../../command/output.ts";
+import { hasAdoptedCatalog } from "./catalog.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import { needs } from "./host_state.ts";
 import type { Plan } from "./plan.ts";
@@ -69,6 +70,11 @@ export async function copyUsers(
     (await findUsers(peer, (name) => name !== ADMIN && !isInnerUser(name), 1)).length > 0;
   // A master may return to its preferred member meanwhile.
   await running.withRetries(async () => {
+    if (await hasAdoptedCatalog(running.site, running.cluster)) {
+      return await out.line(
+        `The new servers have copied the catalog of ${running.site.description.catalogSet}`,
+      );
+    }
     const present = running.presentHosts(source);
     const master = await running.masterOf(source);
     const from = peerOf(running, {

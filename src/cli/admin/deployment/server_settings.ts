@@ -132,6 +132,7 @@ function securitySettings(site: Site, host: string, passwords: Passwords): Setti
   return {
     bindAddress: bindAddressOf(site),
     ...accountSettings(passwords),
+    catalogSet: site.description.catalogSet,
     passwordKeyFile: fileOn(site, host, "password.key"),
     "tls.server.certPath": shownFileOn(site, host, "pem"),
     "tls.server.keyPath": shownFileOn(site, host, "key"),

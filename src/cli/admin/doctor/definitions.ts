@@ -2,18 +2,20 @@
 /** Finds the topics, users, rules and quotas on which servers disagree, as they do after a change has missed one. */
 import { printable } from "../../../base/text/printable.ts";
 import { catalog, type Finding } from "../../../admin/checks/findings.ts";
-import type { Answers, Broker, Cluster } from "../../../admin/cluster.ts";
-import { byName } from "../../../admin/names.ts";
-import { quotaUses } from "../../../admin/quotas.ts";
-import { kindOfTopic } from "../../../admin/topics/topic_facts.ts";
+import { catalogServers } from "../../../admin/catalog/adoption.ts";
+import { type Broker, type Cluster, memberName } from "../../../admin/cluster.ts";
+import {
+  differences,
+  quotasOf,
+  rulesOf,
+  type Table,
+  topicsOf,
+  usersOf,
+} from "../../../admin/definition_tables.ts";
 import { userServers } from "../../../admin/user_servers.ts";
-import { listAcls, listUsers } from "../../../admin/users.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
-import { HIDDEN_PASSWORD } from "../../../protocol/bodies/users.ts";
-import { topicConfigs } from "../../../requests/topics.ts";
 
 const MAX_EXAMPLES = 5;
-const MISSING = "missing";
 
 const finding = [
   "{count} {count|differs|differ} between servers: {examples}",
@@ -57,14 +59,38 @@ const KINDS = {
       "若非有意如此，请再次执行 `rmq quota set` 或 `rmq quota delete`。",
     ],
   },
+  catalogNotFollowed: {
+    state: "problem",
+    subject: ["{server}", "{server}"],
+    finding: ["does not follow the catalog ({state}): {problem}", "未跟随目录（{state}）：{problem}"],
+    advice: [
+      "See `rmq catalog status`. A frozen catalog needs `rmq catalog adopt`.",
+      "请查看 `rmq catalog status`。目录被冻结时需要执行 `rmq catalog adopt`。",
+    ],
+  },
+  catalogNotAdopted: {
+    state: "warning",
+    subject: ["{server}", "{server}"],
+    finding: ["has catalogSet, but still keeps its own tables", "已设置 catalogSet，但仍使用自己的表"],
+    advice: ["Run `rmq catalog adopt`.", "请执行 `rmq catalog adopt`。"],
+  },
+  topicsClosed: {
+    state: "warning",
+    subject: ["{server}", "{server}"],
+    finding: [
+      "keeps the messages of {count} deleted {count|topic|topics}: {examples}",
+      "仍保留 {count} 个已删除主题的消息：{examples}",
+    ],
+    advice: [
+      "Run `rmq catalog reopen` if consumers need them, or else `rmq catalog discard`.",
+      "若消费者仍需要这些消息，请执行 `rmq catalog reopen`，否则执行 `rmq catalog discard`。",
+    ],
+  },
 } as const;
 
 export type DefinitionFinding = Finding<keyof typeof KINDS>;
 const { found, describe } = catalog(KINDS);
 export const describeDefinitionFinding = describe;
-
-/** One server's definitions as text, by name. */
-type Table = ReadonlyMap<string, string>;
 
 /** Compares the masters of each cluster, whose slaves copy them. Other checks report the servers that fail. */
 export async function definitionFindings(shared: Cluster): Promise<DefinitionFinding[]> {
@@ -73,13 +99,13 @@ export async function definitionFindings(shared: Cluster): Promise<DefinitionFin
   const nameServers = servers.filter((server) => server.cluster === "");
   const masters = servers.filter((server) => server.id === MASTER_ID && !nameServers.includes(server));
   const clusters = Map.groupBy(masters, (master) => master.cluster);
-  const findings: DefinitionFinding[] = [];
+  const findings = await catalogFindings(cluster);
   for (const [name, brokers] of clusters) {
     // Name servers that clusters share have the users of all of them.
     const withUsers = clusters.size === 1 ? [...brokers, ...nameServers] : brokers;
     const read = (some: readonly Broker[], tableOf: (server: Broker) => Promise<Table>) =>
       some.length < 2 ? [] : cluster.each(some, tableOf).catch(() => []);
-    const report = (code: keyof typeof KINDS, texts: readonly string[]) => {
+    const report = (code: Extract<keyof typeof KINDS, `${string}Differ`>, texts: readonly string[]) => {
       if (texts.length === 0) return;
       const examples = texts.slice(0, MAX_EXAMPLES).join("; ") + (texts.length > MAX_EXAMPLES ? "; …" : "");
       findings.push(
@@ -87,7 +113,10 @@ export async function definitionFindings(shared: Cluster): Promise<DefinitionFin
       );
     };
     // A topic need not exist on every master.
-    report("topicsDiffer", differences(await read(brokers, topicsOf), { mayBeMissing: true }));
+    report(
+      "topicsDiffer",
+      differences(await read(brokers, (master) => topicsOf(master)), { mayBeMissing: true }),
+    );
     const passwords = new Map<string, string[]>();
     report("usersDiffer", differences(await read(withUsers, (server) => usersOf(server, passwords))));
     report("rulesDiffer", differences(await read(withUsers, rulesOf)));
@@ -96,61 +125,23 @@ export async function definitionFindings(shared: Cluster): Promise<DefinitionFin
   return findings;
 }
 
-/** @returns a text such as `alice: missing (broker-a), Normal, enabled (broker-b)` for each name that differs */
-function differences(tables: Answers<Broker, Table>, { mayBeMissing = false } = {}): string[] {
-  const texts: string[] = [];
-  for (const name of new Set(tables.flatMap(([, table]) => [...table.keys()]))) {
-    const compared = mayBeMissing ? tables.filter(([, table]) => table.has(name)) : tables;
-    const byValue = Map.groupBy(compared, ([, table]) => table.get(name) ?? MISSING);
-    if (byValue.size === 1) continue;
-    const values = [...byValue].map(([value, some]) =>
-      `${value} (${some.map(([one]) => one.name).join(",")})`
-    );
-    texts.push(`${name}: ${values.join(", ")}`);
-  }
-  return texts.sort(byName);
-}
-
-/** Queue counts and permissions belong to each set, and are left out. */
-async function topicsOf(master: Broker): Promise<Table> {
-  const topics = [...await topicConfigs(master)].filter(([topic]) =>
-    kindOfTopic(topic, new Set()) === "user"
-  );
-  return new Map(topics.map(([topic, { order, attributes }]) => {
-    const pairs = [...new Map([["message.type", "NORMAL"], ...attributes])].map((pair) => pair.join("="));
-    return [topic, [...pairs.sort(byName), ...order ? ["ordered"] : []].join(" ")];
-  }));
-}
-
-/** @param passwords of each user, as seen so far. A finding tells them apart by their rank, and never shows them. */
-async function usersOf(server: Broker, passwords: Map<string, string[]>): Promise<Table> {
-  const table = new Map<string, string>();
-  for (const user of await listUsers(server)) {
-    const { username, password = HIDDEN_PASSWORD, userType = "Normal", userStatus = "enable" } = user;
-    const known = passwords.get(username) ?? [];
-    if (password !== HIDDEN_PASSWORD && !known.includes(password)) {
-      passwords.set(username, [...known, password]);
+/** Slaves are left out, because they copy their masters. */
+async function catalogFindings(cluster: Cluster): Promise<DefinitionFinding[]> {
+  if (await cluster.catalogSet() === undefined) return [];
+  const findings: DefinitionFinding[] = [];
+  for (const { status, ...member } of await catalogServers(cluster, {}).catch(() => [])) {
+    if (status === undefined || member.id !== MASTER_ID) continue;
+    const { state, problem, closedTopics } = status;
+    const server = printable(memberName(member));
+    if (state === "apart") findings.push(found("catalogNotAdopted", { server }));
+    else if (state !== "current" || problem !== undefined) {
+      findings.push(
+        found("catalogNotFollowed", { server, state, problem: printable(problem ?? "it has no copy") }),
+      );
     }
-    const rank = passwords.get(username)?.indexOf(password) ?? 0;
-    table.set(username, `${userType} ${userStatus}d${rank > 0 ? ` with password ${rank + 1}` : ""}`);
+    if (closedTopics.length === 0) continue;
+    const examples = printable(closedTopics.slice(0, MAX_EXAMPLES).join(", "));
+    findings.push(found("topicsClosed", { server, count: closedTopics.length, examples }));
   }
-  return table;
-}
-
-async function rulesOf(server: Broker): Promise<Table> {
-  return new Map(
-    (await listAcls(server)).flatMap(({ username, rules }) =>
-      rules.map(({ policyType, resource, decision, actions, sourceIps }) => [
-        `${username} on ${resource}${policyType === "Default" ? " by default" : ""}`,
-        [decision, ...actions.toSorted(), ...sourceIps.toSorted()].join(" "),
-      ])
-    ),
-  );
-}
-
-async function quotasOf(master: Broker): Promise<Table> {
-  const uses = await quotaUses(master);
-  return new Map(
-    uses.map(({ type, name, quota, limit }) => [`${quota} of ${type.toLowerCase()} ${name}`, String(limit)]),
-  );
+  return findings;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import rhea, { type EventContext } from "rhea";
-import { PROBE_TOPIC, socketTo, type Target } from "./target.ts";
+import { PROBE_TOPIC } from "../../../protocol/topic_name.ts";
+import { socketTo, type Target } from "./target.ts";
 
 /** Receives as a subscriber of a JMS topic, for which brokers store nothing. */
 export async function probe(target: Target): Promise<number> {

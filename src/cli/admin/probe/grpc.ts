@@ -24,7 +24,8 @@ import {
 } from "../../../grpc/generated/definition_pb.ts";
 import { MessagingService } from "../../../grpc/generated/service_pb.ts";
 import { groupConfig } from "../../../protocol/bodies/subscription_group.ts";
-import { PROBE_TOPIC, socketTo, type Target } from "./target.ts";
+import { PROBE_TOPIC } from "../../../protocol/topic_name.ts";
+import { socketTo, type Target } from "./target.ts";
 
 /** A flag and a length precede each message. */
 const PREFIX_BYTES = 5;

@@ -2,7 +2,8 @@
 import { Buffer } from "node:buffer";
 import { on } from "node:events";
 import codec, { type Packet } from "mqtt-packet";
-import { PROBE_TOPIC, socketTo, type Target } from "./target.ts";
+import { PROBE_TOPIC } from "../../../protocol/topic_name.ts";
+import { socketTo, type Target } from "./target.ts";
 
 const VERSION = { protocolVersion: 5 } as const;
 /** Reason codes from here on are refusals. */

@@ -14,7 +14,8 @@ import { topicConfig } from "../../../protocol/bodies/topic_config.ts";
 import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";
 import { type ProbeFinding, probeFinding } from "./findings.ts";
-import { type Probe, PROBE_TOPIC } from "./target.ts";
+import { PROBE_TOPIC } from "../../../protocol/topic_name.ts";
+import type { Probe } from "./target.ts";
 
 const ROUTE_POLL_MS = 100;
 /** A probe makes several requests, and a send may wait one timeout for a slave before it names the cause. */

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { pull } from "../../../requests/messages.ts";
 import { Producer } from "../../../client/producer.ts";
-import { PROBE_TOPIC, type Target } from "./target.ts";
+import { PROBE_TOPIC } from "../../../protocol/topic_name.ts";
+import type { Target } from "./target.ts";
 
 const POLL_MS = 500;
 

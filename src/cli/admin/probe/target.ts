@@ -3,9 +3,6 @@ import type { Socket } from "node:net";
 import { connector, openSocket } from "../../../base/tls/connect.ts";
 import type { Broker, Cluster } from "../../../admin/cluster.ts";
 
-/** Has one queue on each master. */
-export const PROBE_TOPIC = "RMQ_PROBE";
-
 /** One protocol of one master. */
 export interface Target {
   readonly cluster: Cluster;

@@ -2,11 +2,13 @@
 import { topicChangeCommands } from "./change.ts";
 import { topicListCommand } from "./list.ts";
 import { topicShowCommands } from "./show.ts";
+import { spreadCommand } from "./spread.ts";
 import { finishMoveCommand } from "./static.ts";
 
 export const topicCommands = [
   topicListCommand,
   ...topicShowCommands,
   ...topicChangeCommands,
+  spreadCommand,
   finishMoveCommand,
 ];

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Brings servers with tables of their own under the catalog, and recovers a frozen one. A preview changes nothing. */
+import { TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
+import type { CatalogStatus } from "../../protocol/bodies/catalog.ts";
+import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
+import { adoptCatalog, catalogStatus } from "../../requests/catalog.ts";
+import { AllFailedError, type Broker, type BrokerChoice, type Cluster, memberName } from "../cluster.ts";
+import {
+  differences,
+  groupsOf,
+  quotasOf,
+  rulesOf,
+  type Table,
+  topicsOf,
+  usersOf,
+} from "../definition_tables.ts";
+import { userServers } from "../user_servers.ts";
+
+export interface CatalogServer extends Broker {
+  /** Undefined without `catalogSet`. */
+  readonly status: CatalogStatus | undefined;
+}
+
+/** All brokers, and the name servers that have users. */
+export async function catalogServers(cluster: Cluster, choice: BrokerChoice): Promise<CatalogServer[]> {
+  const answers = await cluster.each(await userServers(cluster, choice), (one) => catalogStatus(one, true));
+  return answers.map(([server, status]) => ({ ...server, status }));
+}
+
+export interface AdoptionPlan {
+  readonly servers: readonly CatalogServer[];
+  /** The master of the home. */
+  readonly home: CatalogServer;
+  /** Set if the catalog is frozen: the master whose copy it becomes. */
+  readonly source: CatalogServer | undefined;
+  /** The masters and name servers that give up their own tables. */
+  readonly joining: readonly CatalogServer[];
+  /** What the operator must decide first. */
+  readonly conflicts: readonly string[];
+}
+
+/** @param from the set whose copy recovers a frozen catalog @throws Error unless every server has answered */
+export async function previewAdoption(
+  cluster: Cluster,
+  choice: Pick<BrokerChoice, "cluster">,
+  from: string | undefined,
+): Promise<AdoptionPlan> {
+  await cluster.mastersToChange(choice);
+  const servers = await catalogServers(cluster, choice);
+  requireComplete(cluster);
+  const homes = new Set(servers.flatMap(({ status }) => status?.home ?? []));
+  if (homes.size === 0) throw new Error("no server has catalogSet. Set it on all of them, and restart them.");
+  if (homes.size > 1) throw new Error(`the servers differ in catalogSet: ${[...homes].join(", ")}.`);
+  const [homeName] = homes;
+  const heads = servers.filter(({ id, status }) => id === MASTER_ID && status !== undefined);
+  const home = heads.find(({ name }) => name === homeName);
+  const lacking = servers.find(({ name, status }) => !status && heads.some((head) => head.name === name));
+  if (lacking !== undefined) throw new Error(`${memberName(lacking)} has no catalogSet, unlike its master.`);
+  if (home === undefined) throw new Error(`catalogSet names ${homeName}, but no such master has that key.`);
+  const masters = heads.filter(isBroker);
+  if (home.status!.state === "frozen") {
+    return { servers, home, source: sourceOf(masters, home, from), joining: [], conflicts: [] };
+  }
+  if (from !== undefined) throw new Error("the catalog is not frozen, so --from would only lose changes.");
+  const joining = heads.filter(({ status }) => status!.state === "apart");
+  const conflicts = joining.length === 0
+    ? []
+    : await conflictsOf(cluster, masters, [...new Set([home, ...joining])]);
+  return { servers, home, source: undefined, joining, conflicts };
+}
+
+/** The home first: the others then copy from it. */
+export async function applyAdoption(cluster: Cluster, { servers, home, source, joining }: AdoptionPlan) {
+  const stamps = servers.flatMap(({ status }) => status?.stamp ?? []);
+  await adoptCatalog(home, { source: source === home ? undefined : source?.address, stamps });
+  // A master that follows already may have topics from before, if an adoption was interrupted.
+  const others = servers.filter((server) =>
+    server !== home && server.id === MASTER_ID &&
+    (joining.includes(server) || (isBroker(server) && (server.status?.state ?? "apart") !== "apart"))
+  );
+  for (const server of others) await cluster.attempt(server, () => adoptCatalog(server, { stamps: [] }));
+}
+
+/** `userServers` gives name servers no cluster. */
+function isBroker({ cluster }: Broker): boolean {
+  return cluster !== "";
+}
+
+function requireComplete(cluster: Cluster): void {
+  if (cluster.failures.length > 0) throw new Error("nothing was changed, because every server must answer.");
+}
+
+function sourceOf(
+  masters: readonly CatalogServer[],
+  home: CatalogServer,
+  from: string | undefined,
+): CatalogServer {
+  const copies = masters.filter(({ status }) => status!.stamp !== undefined);
+  const source = copies.find(({ name }) => name === from);
+  if (source !== undefined) return source;
+  const choices = copies.map(({ name, status }) => `${name} (change ${status!.stamp!.counter})`).join(", ");
+  throw new Error(
+    `the catalog is frozen, because ${home.status!.problem}. ` +
+      `Name the set with the newest copy with --from: ${choices}.`,
+  );
+}
+
+/** @param owners the servers whose users and quotas must be equal */
+async function conflictsOf(cluster: Cluster, masters: readonly Broker[], owners: readonly Broker[]) {
+  const passwords = new Map<string, string[]>();
+  const compare = async (
+    what: string,
+    servers: readonly Broker[],
+    tableOf: (server: Broker) => Promise<Table>,
+    mayBeMissing = false,
+  ) => {
+    const tables = await cluster.each(servers, tableOf);
+    if (tables.length < servers.length) throw new AllFailedError();
+    return differences(tables, { mayBeMissing }).map((text) => `${what} ${text}`);
+  };
+  // How a set has stored its messages stays as it is, and so does its order flag.
+  const isShared = (attribute: string) => TOPIC_ATTRIBUTES.get(attribute)?.changeable ?? true;
+  return [
+    ...await compare("user", owners, (server) => usersOf(server, passwords)),
+    ...await compare("rule of", owners, rulesOf),
+    ...await compare("quota", owners.filter(isBroker), quotasOf),
+    ...await compare("topic", masters, (master) => topicsOf(master, isShared), true),
+    ...await compare("group", masters, groupsOf, true),
+  ];
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+/** One server's copy of the catalog: its tables, their stamp, and whether clients may rely on them. */
+import { Buffer } from "node:buffer";
+import { getLogger } from "@logtape/logtape";
+import type { CatalogCondition } from "../access/admission.ts";
+import { copyUsers } from "../access/users/copy.ts";
+import { copyOf } from "../access/users/copy_parts.ts";
+import type { UsersFile } from "../access/users/user_log.ts";
+import type { Users } from "../access/users/users.ts";
+import { messageOf } from "../base/message_of.ts";
+import type { CatalogStatus, Stamp } from "../protocol/bodies/catalog.ts";
+import { type QuotaTable, quotaTableFromJson } from "../protocol/bodies/quotas.ts";
+import type { Fields } from "../protocol/header.ts";
+import type { Json } from "../protocol/java_json.ts";
+import { orRefuse } from "../protocol/response_error.ts";
+import { type History, stampOf } from "./history.ts";
+import {
+  fetchRowChanges,
+  partOfRows,
+  type RowChanges,
+  type Rows,
+  type RowsAnswer,
+  type RowsPart,
+} from "./rows.ts";
+
+const logger = getLogger(["rmq", "catalog"]);
+
+export const STATE_FILE = "catalog_state.json";
+
+/** The content of `STATE_FILE`. */
+export interface CatalogState {
+  /** Set before the first copy, so that a half-made copy is not taken for tables of the server's own. */
+  readonly isMember: boolean;
+  /** Saved after the tables that it describes. */
+  readonly history?: History | undefined;
+  /** Why the home's catalog can't be trusted. */
+  readonly frozen?: string | undefined;
+  /** The last restore of this store that has been noticed. Members do not copy it. */
+  readonly restoredAt?: string | undefined;
+}
+
+/** The tables that only brokers have. */
+export interface BrokerTables {
+  readonly rows: Rows;
+  readonly quotas: { readonly version: string; readonly table: QuotaTable };
+  /** Durable on return. */
+  replaceQuotas(table: QuotaTable): void;
+  /** Whether somebody has defined a quota, topic or group here. */
+  hasDefinitions(): boolean;
+}
+
+export interface ReplicaOptions {
+  readonly file: Pick<UsersFile, "path" | "read" | "write">;
+  /** The password of the server's own user. */
+  readonly secret: string;
+  readonly users: Users;
+  readonly broker?: BrokerTables;
+}
+
+/** A piece of the tables. */
+export type Part =
+  | { readonly table: "users"; readonly fields: Fields }
+  | { readonly table: "quotas"; readonly knownVersion: string }
+  | { readonly table: "rows" } & RowsPart;
+
+export interface PartAnswer extends RowsAnswer {
+  readonly users?: string;
+  readonly quotas?: unknown;
+}
+
+export class Replica implements CatalogCondition {
+  /** Whether the tables have been those of the home at some time since the process started. */
+  isCurrent = false;
+  /** Why the last attempt to copy has failed. */
+  problem: string | undefined;
+  readonly #options: ReplicaOptions;
+  #state: CatalogState;
+  #isSaved = true;
+  #isApart: boolean;
+
+  /** @throws Error if the file is unreadable */
+  constructor(options: ReplicaOptions) {
+    this.#options = options;
+    const { file } = options;
+    try {
+      const content = file.read();
+      this.#state = content === undefined ? { isMember: false } : JSON.parse(Buffer.from(content).toString());
+    } catch (cause) {
+      throw new Error(`${file.path} can't be read: ${messageOf(cause)}`, { cause });
+    }
+    this.#isApart = this.hasOwnTables;
+  }
+
+  get state(): CatalogState {
+    return this.#state;
+  }
+
+  get stamp(): Stamp | undefined {
+    return this.#state.history && stampOf(this.#state.history);
+  }
+
+  /** Whether the server has definitions that come from no catalog, and that a copy would overwrite. */
+  get hasOwnTables(): boolean {
+    const { users, broker } = this.#options;
+    return !this.#state.isMember && (users.isEdited || (broker?.hasDefinitions() ?? false));
+  }
+
+  /** Whether the server works as if it had no `catalogSet`. */
+  get isApart(): boolean {
+    return this.#isApart && !this.#state.isMember && this.#state.frozen === undefined;
+  }
+
+  /** For a server that has learned that there is no catalog yet, or that it has tables of its own. */
+  stayApart(): void {
+    this.#isApart = true;
+  }
+
+  get obstacle(): string | undefined {
+    const { frozen } = this.#state;
+    if (frozen !== undefined) return `the catalog is frozen, because ${frozen}; run rmq catalog adopt`;
+    if (this.isCurrent || this.isApart) return undefined;
+    return "this server has not copied the catalog since it started; see rmq catalog status";
+  }
+
+  status(): Pick<CatalogStatus, "state" | "stamp" | "problem"> {
+    const { frozen } = this.#state;
+    if (frozen !== undefined) return { state: "frozen", stamp: this.stamp, problem: frozen };
+    const state = this.isApart ? "apart" : this.isCurrent ? "current" : "waiting";
+    return { state, stamp: this.stamp, problem: this.problem };
+  }
+
+  /** Takes effect at once, and is durable after `save`. */
+  set(change: Partial<CatalogState>): void {
+    const state = { ...this.#state, ...change };
+    this.#isSaved &&= JSON.stringify(state) === JSON.stringify(this.#state);
+    this.#state = state;
+  }
+
+  /** @throws ResponseError if the write fails */
+  save(change: Partial<CatalogState> = {}): void {
+    this.set(change);
+    if (this.#isSaved) return;
+    orRefuse(() => this.#options.file.write(Buffer.from(JSON.stringify(this.#state))));
+    this.#isSaved = true;
+  }
+
+  /** Logs a problem once. @param error undefined after a success */
+  noteProblem(error: unknown): void {
+    const problem = error === undefined ? undefined : messageOf(error);
+    if (problem === this.problem) return;
+    if (problem === undefined) logger.info("this server follows the catalog");
+    else logger.warn("this server does not follow the catalog: {problem}", { problem });
+    this.problem = problem;
+  }
+
+  /** @param secret the password of the server that asks */
+  partOf(part: Part, secret: string): PartAnswer {
+    const { users, broker } = this.#options;
+    if (part.table === "users") return { users: Buffer.from(copyOf(users, part.fields, secret)).toString() };
+    if (part.table === "rows") return partOfRows(broker!.rows.tree, part);
+    return part.knownVersion === broker!.quotas.version ? {} : { quotas: broker!.quotas.table };
+  }
+
+  /** Makes the tables those of the source. The caller then saves the stamp. @returns the rows that have changed */
+  async copy(ask: (part: Part) => Promise<PartAnswer>): Promise<RowChanges> {
+    const { users, broker, secret } = this.#options;
+    this.save({ isMember: true });
+    const body = async (_: number, fields: Fields) =>
+      Buffer.from((await ask({ table: "users", fields })).users!);
+    await copyUsers(users, { body }, secret);
+    if (broker === undefined) return new Map();
+    const { quotas } = await ask({ table: "quotas", knownVersion: broker.quotas.version });
+    if (quotas !== undefined) broker.replaceQuotas(quotaTableFromJson(quotas as Json));
+    const changes = await fetchRowChanges(broker.rows.tree, (part) => ask({ table: "rows", ...part }));
+    broker.rows.change(changes);
+    return changes;
+  }
+}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What servers tell tools about the catalog, the one definition of a cluster's users, quotas, topics and groups. */
+import { asArray, asInteger, asObject, asText, type JsonObject } from "./json_fields.ts";
+
+/** One version of the catalog. The term is random, and new each time that the home gets a master. */
+export interface Stamp {
+  readonly term: string;
+  /** Grows with each change, also from one term to the next. */
+  readonly counter: number;
+}
+
+/** The response to GET_CATALOG_STATUS. */
+export interface CatalogStatus {
+  /** The server's `catalogSet`. */
+  readonly home: string;
+  /** The name under which the home knows the server: that of its set, or a random one of a name server. */
+  readonly follower: string;
+  /** A server that is `apart` keeps tables of its own, until `rmq catalog adopt`. */
+  readonly state: "current" | "waiting" | "frozen" | "apart";
+  readonly stamp?: Stamp | undefined;
+  /** Why the catalog is frozen, or why the last copy has failed. */
+  readonly problem?: string | undefined;
+  /** Topics that the catalog no longer has on this set. Their messages are kept. */
+  readonly closedTopics: readonly string[];
+}
+
+/** The body of ADOPT_CATALOG. Only the home reads it. */
+export interface Adoption {
+  /** The master whose copy becomes the catalog; undefined for the home's own. */
+  readonly source?: string | undefined;
+  /** The stamps of all servers, which the catalog then supersedes. */
+  readonly stamps: readonly Stamp[];
+}
+
+export function adoptionFromJson({ source, stamps }: JsonObject): Adoption {
+  return {
+    source: asText(source),
+    stamps: asArray(stamps).map(asObject).map(({ term, counter }) => ({
+      term: asText(term, ""),
+      counter: asInteger(counter, 0),
+    })),
+  };
+}
+
+/** Asks GET_CATALOG_STATUS to look for closed topics. */
+export const WITH_TOPICS_FIELD = "withTopics";
+/** In a name server's list of absent brokers: its `catalogSet`. */
+export const CATALOG_SET_FIELD = "catalogSet";
+/** In the response to a change of users or quotas: the counter of the stamp that includes it. */
+export const CATALOG_COUNTER_FIELD = "catalogCounter";
+/** With `CATALOG_COUNTER_FIELD`: the followers that have the change, separated by `;`. */
+export const CONFIRMED_FOLLOWERS_FIELD = "confirmedFollowers";
+/** In a request that deletes a topic: the catalog drops it for all sets, also for those that are away. */
+export const ON_ALL_SETS_FIELD = "onAllSets";

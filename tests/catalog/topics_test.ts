@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The ways in which a catalog could lose a message, or move a key. */
+import assert from "node:assert/strict";
+import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
+import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../src/protocol/response_code.ts";
+import { autoCreateTopic } from "../../src/requests/auto_create.ts";
+import { deleteGroup, groupConfigOf, putGroup } from "../../src/requests/groups.ts";
+import { NameServerApi } from "../../src/requests/name_server_api.ts";
+import { writeOffset } from "../../src/requests/offsets.ts";
+import { deleteTopic, putTopic, topicConfigOf } from "../../src/requests/topics.ts";
+import { pop, pull } from "../access/closed_broker.ts";
+import { type Member, positionAt } from "../harness/broker_set.ts";
+import { bodyOf, recordsIn } from "../harness/requests.ts";
+import { eventually } from "../harness/until.ts";
+import { CATALOG, type CatalogCluster, catalogTest } from "./cluster.ts";
+
+const { SUCCESS, NO_PERMISSION, TOPIC_NOT_EXIST } = ResponseCode;
+
+async function routeOf(cluster: CatalogCluster, topic: string): Promise<string[]> {
+  const route = await NameServerApi.at(cluster.client, cluster.nameServerAddress).topicRoute(topic);
+  return route?.queueDatas.map(({ brokerName, writeQueueNums }) => `${brokerName}:${writeQueueNums}`)
+    .sort() ?? [];
+}
+
+async function attributesAt(cluster: CatalogCluster, member: Member, topic: string) {
+  return Object.fromEntries((await topicConfigOf(cluster.peer(member), topic))!.attributes);
+}
+
+catalogTest(
+  "first sends on two masters create one topic on both, in order, and a new set moves no key",
+  async (cluster) => {
+    const { a, b, c } = cluster;
+    const bodies = Array.from({ length: 9 }, (_, index) => String(index));
+    await Promise.all([a, b].map((member) => cluster.send(member, "warm-up", "x")));
+    const answers = await Promise.all(
+      bodies.flatMap((body) => [a, b].map((one) => cluster.send(one, "orders", body))),
+    );
+    assert.deepEqual(new Set(answers.map(({ code }) => code)), new Set([SUCCESS]));
+    for (const member of [a, b]) assert.deepEqual(await cluster.bodiesAt(member, "orders"), bodies);
+
+    // The first answer comes when the route is complete, whichever set was asked and by whichever protocol.
+    await cluster.send(b, "by-follower", "x");
+    assert.deepEqual(await routeOf(cluster, "by-follower"), ["broker-a:4", "broker-b:4"]);
+    await autoCreateTopic(cluster.peer(a), { topic: "by-grpc", queueCount: 2, messageType: "FIFO" });
+    assert.deepEqual(await routeOf(cluster, "by-grpc"), ["broker-a:2", "broker-b:2"]);
+    assert.deepEqual(await attributesAt(cluster, b, "by-grpc"), { "message.type": "FIFO" });
+
+    await cluster.start(c);
+    await cluster.settled();
+    assert.equal((await cluster.send(c, "orders", "stray")).code, TOPIC_NOT_EXIST);
+    assert.deepEqual(await routeOf(cluster, "orders"), ["broker-a:4", "broker-b:4"]);
+  },
+);
+
+catalogTest("attributes and groups change on every set, and queues on one", async (cluster) => {
+  const { a, b, c, rmq } = cluster;
+  await rmq.ok("topic", "create", "orders", "--queues", "2", "--retention", "30d");
+  await rmq.ok("topic", "update", "orders", "--queues", "3", "--retention", "60d", "--broker", "broker-b");
+  assert.deepEqual(await routeOf(cluster, "orders"), ["broker-a:2", "broker-b:3"]);
+  assert.deepEqual(await attributesAt(cluster, a, "orders"), await attributesAt(cluster, b, "orders"));
+  // As `mqadmin updateTopic -c` does.
+  for (const member of [a, b]) {
+    await putTopic(cluster.peer(member), topicConfig("orders"), new Map([["-reserve.time", ""]]));
+  }
+  assert.deepEqual(await attributesAt(cluster, b, "orders"), {});
+
+  await putGroup(cluster.peer(b), groupConfig("billing", { consumeMessageOrderly: true }));
+  await cluster.start(c);
+  await cluster.settled();
+  const groups = () => Promise.all([a, b, c].map((member) => groupConfigOf(cluster.peer(member), "billing")));
+  assert.deepEqual((await groups()).map((one) => one?.consumeMessageOrderly), [true, true, true]);
+  await deleteGroup(cluster.peer(b), "billing", true);
+  assert.deepEqual((await groups()).map((one) => one !== undefined), [true, false, true]);
+  await deleteTopic(cluster.peer(b), "orders");
+  assert.equal((await cluster.send(a, "orders", "x")).code, SUCCESS);
+  assert.equal((await cluster.send(b, "orders", "x")).code, TOPIC_NOT_EXIST);
+});
+
+catalogTest(
+  "a set with a new disk gets its queues back, and a group deleted meanwhile keeps its offsets",
+  async (cluster) => {
+    const { b, rmq } = cluster;
+    await rmq.ok("topic", "create", "orders", "--queues", "2");
+    await b.stop();
+    b.loseStore();
+    await cluster.start(b);
+    await cluster.settled();
+    assert.equal((await cluster.send(b, "orders", "x", 1)).code, SUCCESS);
+
+    await rmq.ok("group", "create", "billing");
+    await writeOffset(cluster.peer(b), { group: "billing", topic: "orders", queueId: 0, offset: 0 });
+    await b.stop();
+    assert.equal((await rmq.run(["group", "delete", "billing", "--yes"])).status, 1);
+    await cluster.start(b);
+    await cluster.settled();
+    assert.equal(await groupConfigOf(cluster.peer(b), "billing"), undefined);
+    assert.equal(await positionAt(b, "orders", "billing"), 0);
+  },
+);
+
+catalogTest("a restored home closes no live topic, however high its counter gets", async (cluster) => {
+  const { a, b, rmq } = cluster;
+  const restore = await cluster.snapshot(a);
+  await cluster.settled();
+  assert.equal((await cluster.send(b, "orders", "paid")).code, SUCCESS);
+  const { stamp } = await cluster.status(b);
+  await a.stop();
+  await cluster.stopNameServer();
+  restore();
+  cluster.partition();
+  await cluster.start(a);
+  for (let count = 0; (await cluster.status(a)).stamp!.counter <= stamp!.counter + 2; count++) {
+    await putGroup(cluster.peer(a), groupConfig(`group-${count}`));
+  }
+  cluster.heal();
+  await cluster.startNameServer();
+  await eventually(async () => (await cluster.status(a)).state === "frozen");
+  await eventually(async () => /frozen/.test((await cluster.status(b)).problem ?? ""));
+  assert.equal((await cluster.send(b, "orders", "shipped")).code, SUCCESS);
+
+  await cluster.registered();
+  await rmq.ok("catalog", "adopt", "--from", "broker-b", "--yes");
+  await cluster.settled();
+  assert.deepEqual(await cluster.bodiesAt(b, "orders"), ["paid", "shipped"]);
+  assert.equal((await cluster.send(a, "orders", "new")).code, SUCCESS);
+});
+
+catalogTest(
+  "a topic recreated while a cut-off set takes sends is closed there, and loses nothing",
+  async (cluster) => {
+    const { a, b, rmq } = cluster;
+    for (const topic of ["orders", "junk"]) await rmq.ok("topic", "create", topic, "--queues", "1");
+    cluster.partition();
+    assert.equal((await rmq.run(["topic", "delete", "orders", "junk", "--yes"])).status, 1);
+    assert.equal((await cluster.send(b, "orders", "old")).code, SUCCESS);
+    await putTopic(cluster.peer(a), topicConfig("orders"));
+    cluster.heal();
+    await cluster.settled();
+
+    assert.deepEqual((await cluster.status(b)).closedTopics, ["orders", "junk"]);
+    assert.equal((await cluster.send(b, "orders", "refused")).code, NO_PERMISSION);
+    assert.equal((await cluster.ask("root", b, pull("readers", "orders"))).code, NO_PERMISSION);
+    assert.equal((await cluster.ask("root", b, pop("readers", "orders"))).code, NO_PERMISSION);
+    await assert.rejects(putTopic(cluster.peer(b), topicConfig("orders")), /is closed/);
+    assert.match((await rmq.run(["doctor"])).out, /keeps the messages of 2 deleted topics/);
+    await b.stop();
+    await cluster.start(b);
+    await cluster.settled();
+
+    await rmq.json("catalog", "reopen", "orders", "broker-b", "--yes");
+    await rmq.json("catalog", "discard", "junk", "broker-b", "--yes");
+    assert.equal((await cluster.send(b, "orders", "new")).code, SUCCESS);
+    assert.deepEqual(await cluster.bodiesAt(b, "orders"), ["old", "new"]);
+    assert.deepEqual((await cluster.status(b)).closedTopics, []);
+    assert.deepEqual(await routeOf(cluster, "junk"), []);
+    await rmq.ok("topic", "delete", "orders", "--yes");
+    assert.deepEqual([await routeOf(cluster, "orders"), (await cluster.status(b)).closedTopics], [[], []]);
+  },
+);
+
+catalogTest(
+  "a released cluster adopts the catalog only after the operator has decided its conflicts",
+  async (cluster) => {
+    const { a, b, c, rmq } = cluster;
+    await cluster.createUser("alice");
+    await rmq.ok("user", "create", "fired", "--broker", "broker-b");
+    await rmq.ok("topic", "create", "audit", "--retention", "7d");
+    await rmq.ok("topic", "update", "audit", "--retention", "365d", "--broker", "broker-b");
+    await rmq.ok("topic", "create", "only-b", "--broker", "broker-b");
+    await putGroup(cluster.peer(b), groupConfig("billing", { retryMaxTimes: 3 }));
+    await cluster.send(b, "audit", "kept");
+    assert.match(await rmq.fails("catalog", "adopt", "--yes"), /no server has catalogSet/);
+
+    await Promise.all([a.stop(), b.stop()]);
+    await cluster.stopNameServer();
+    cluster.pairs = [CATALOG];
+    await cluster.startNameServer();
+    await cluster.start(a);
+    assert.match(await rmq.fails("catalog", "adopt", "--yes"), /broker-b.*\n.*every server must answer/);
+    await cluster.start(b);
+    assert.equal(await cluster.codeFor("alice", b), SUCCESS);
+    const refusal = await rmq.fails("catalog", "adopt", "--yes");
+    assert.match(
+      refusal,
+      /2 differences.*\n {2}user fired: missing .*\n {2}topic audit: .*reserve.time=.*broker-b/,
+    );
+    assert.equal((await cluster.status(a)).state, "apart");
+
+    await rmq.ok("user", "delete", "fired", "--yes");
+    await rmq.ok("topic", "update", "audit", "--retention", "365d");
+    assert.equal((await rmq.json("catalog", "adopt", "--yes")).joined.length, 3);
+    await cluster.start(c);
+    await cluster.settled();
+    assert.deepEqual(await cluster.bodiesAt(b, "audit"), ["kept"]);
+    assert.equal((await groupConfigOf(cluster.peer(c), "billing"))?.retryMaxTimes, 3);
+    assert.equal(await cluster.codeFor("alice", c), SUCCESS);
+    assert.equal((await cluster.send(a, "only-b", "x")).code, TOPIC_NOT_EXIST);
+  },
+  [],
+);
+
+catalogTest(
+  "offline groups miss nothing in the queues of a spread topic, and FIFO topics stay",
+  async (cluster) => {
+    const { a, c, rmq } = cluster;
+    await rmq.ok("topic", "create", "clicks", "--queues", "1", "--retention", "30d");
+    await rmq.ok("topic", "create", "payments", "--type", "FIFO");
+    const popping = pop("poppers", "clicks", { initMode: "1" });
+    await cluster.ask("root", a, popping);
+    await cluster.ask("root", a, pull("pullers", "clicks", { sysFlag: "5" }));
+    await cluster.start(c);
+    await cluster.settled();
+    assert.match((await rmq.run(["topic", "spread", "broker-c"])).out, /clicks +add 1 queue\n[^]*overtake/);
+
+    // A producer sends as soon as the route lets it.
+    const producing = eventually(async () => (await topicConfigOf(cluster.peer(c), "clicks"))?.perm === 6)
+      .then(() => cluster.send(c, "clicks", "first"));
+    const { added, skipped } = await rmq.json("topic", "spread", "broker-c", "--yes");
+    assert.deepEqual([added, skipped.map(({ topic }) => topic)], [["clicks"], ["payments"]]);
+    assert.equal((await producing).code, SUCCESS);
+    const fields = { consumerGroup: "pullers", topic: "clicks", queueId: "0", setZeroIfNotFound: "false" };
+    const start = await cluster.ask("root", c, { code: RequestCode.QUERY_CONSUMER_OFFSET, fields });
+    assert.equal(start.fields?.offset, "0");
+    assert.deepEqual(
+      recordsIn({ code: 0, body: (await cluster.ask("root", c, popping)).body! }).map(bodyOf),
+      ["first"],
+    );
+    assert.deepEqual(await attributesAt(cluster, c, "clicks"), await attributesAt(cluster, a, "clicks"));
+    assert.deepEqual((await rmq.json("topic", "spread", "broker-c", "--yes")).added, []);
+  },
+);
