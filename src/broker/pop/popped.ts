@@ -53,7 +53,7 @@ export class Popped {
   otherRead: Promise<void> | undefined;
   /** No lease can be stored now, so an immediate retry is pointless. */
   isRefused = false;
-  /** Like `hasMore`, for the look-ahead of a pop by key, which goes on even if the pop is no long poll. */
+  /** Like `hasMore`, for a look past busy keys or expired messages, which goes on even in a short poll. */
   isLookingAhead = false;
   /** The response may take nothing more. */
   isComplete = false;

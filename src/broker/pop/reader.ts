@@ -326,7 +326,11 @@ export class PopReader {
     if (messageCount > 0) {
       popped.reads.push(result);
       this.#deliver(visit, from, { records, offsets, attempts: [], byteCount, leases });
-    } else popped.hasMore ||= maxOffset > nextBeginOffset;
+    } else if (maxOffset > nextBeginOffset) {
+      popped.hasMore = true;
+      // Without a filter, the read has passed expired messages, which must not make the queue look empty.
+      popped.isLookingAhead ||= query.filter === undefined;
+    }
   }
 
   /** @param planned undefined if the cursor may have changed since the reads were planned */
@@ -370,7 +374,7 @@ export class PopReader {
       return void this.#deliver(visit, Math.min(from, taken.offsets[0]), taken);
     }
     const hasMore = goneCount > 0 || (next > from && unreadCount > 0);
-    if (hasMore && (query.order === "KEY" || goneCount > 0)) {
+    if (hasMore && (query.order === "KEY" || goneCount > 0 || query.filter === undefined)) {
       return this.#lookFurther(visit, fetched, goneCount);
     }
     popped.hasMore ||= hasMore;
