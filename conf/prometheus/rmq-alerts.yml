@@ -258,6 +258,19 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} delivers timed messages more than a minute late"
           description: "The disk or CPU cannot keep up with the messages that are due. See the broker's log."
+      - alert: RmqMirrorFallsBehind
+        expr: rmq_mirror_lag_seconds > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The mirror of {{ $labels.source_broker }} from {{ $labels.source }} is more than a minute behind"
+          description: "Losing the source now would lose these messages. See rmq mirror status, and the mirror's log."
+      - alert: RmqMirrorMissedMessages
+        expr: increase(rmq_mirror_missed_messages_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.source }} has deleted messages before they were mirrored"
+          description: "The mirror was behind for longer than the source keeps messages. See rmq mirror status."
       - alert: RmqCertificateExpires
         expr: rmq_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }

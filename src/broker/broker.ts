@@ -102,7 +102,7 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
     address: parts.address,
     dispatch,
     accessMetrics: [...parts.accessMetrics, ...parts.membership?.metrics ?? [], ...parts.dedup.metrics],
-    healthMetrics: healthMetrics(parts.health, parts),
+    healthMetrics: [...healthMetrics(parts.health, parts), ...parts.mirrors.metrics],
     unreadiness: () => parts.health.obstacle?.text,
     runtimeInfo: () => runtimeInfoOf(parts),
     otherMasterCount: () => replicaSet.otherMasterCount,
@@ -123,7 +123,7 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
   replicaSet.start();
   acting?.start();
   onStop(() => acting?.stop());
-  const services = [delay, timers, transactions, pop, parts.leftovers, parts.jmsCommits];
+  const services = [delay, timers, transactions, pop, parts.leftovers, parts.jmsCommits, parts.mirrors];
   if (!parts.isSlave) services.forEach((one) => one.start());
   const address = parts.address();
   logger.info("broker {name} serves at {address}", { name, address });

@@ -214,6 +214,7 @@ function adminHandlers(parts: BrokerParts): [number, Handler][] {
       },
     }),
     ...resetEffectHandlers(parts),
+    ...parts.mirrors.handlers(),
     ...diagnosticsHandlers(parts.diagnostics),
     ...adminBrokerHandlers({
       clock,

@@ -24,6 +24,7 @@ import { openDiagnostics } from "./diagnostics/open.ts";
 import { JmsCommits } from "./jms/commits.ts";
 import { LiteTopics } from "./lite/lite_topics.ts";
 import type { MemberBrokerOptions } from "./replication/controlled/start.ts";
+import { Mirrors } from "./mirror/mirrors.ts";
 import { openOffsets } from "./offsets/open.ts";
 import { openPop } from "./pop/open.ts";
 import { openPull } from "./pull/open.ts";
@@ -176,6 +177,8 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   onStop(() => leftovers.stop());
   const jmsCommits = new JmsCommits({ offsets, durability, store, clock, storeHost });
   onStop(() => jmsCommits.stop());
+  const mirrors = new Mirrors({ ...copyParts, pop, durability, requireMembers });
+  onStop(() => mirrors.stop());
 
   // The broker's role in its set.
   const copied = { delay, timers, modes: pop.modes, accessCopySteps, serving };
@@ -303,6 +306,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     lite,
     leftovers,
     jmsCommits,
+    mirrors,
     replicaSet,
     hold,
     rules,

@@ -11,6 +11,7 @@ import {
 } from "../requests/master_api.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { ClusterInfo } from "../protocol/bodies/cluster_info.ts";
+import { MIRROR_COUNT } from "../protocol/bodies/mirror.ts";
 import type { TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import type { EndTransactionRequest } from "../protocol/headers/transaction.ts";
 import type { Connection, HostAddress } from "../remoting/connection.ts";
@@ -35,6 +36,7 @@ import type { ReplicaSet } from "./replication/classic/replica_set.ts";
 import type { Diagnostics } from "./diagnostics/diagnostics.ts";
 import type { JmsCommits } from "./jms/commits.ts";
 import type { LiteTopics } from "./lite/lite_topics.ts";
+import type { Mirrors } from "./mirror/mirrors.ts";
 import type { ConsumerOffsets } from "./offsets/consumer_offsets.ts";
 import type { OffsetResets } from "./offsets/offset_resets.ts";
 import type { PopConsumption } from "./pop/consumption.ts";
@@ -94,6 +96,7 @@ export interface BrokerParts extends
   lite: LiteTopics;
   leftovers: Leftovers;
   jmsCommits: JmsCommits;
+  mirrors: Mirrors;
   diagnostics: Diagnostics;
   statistics: Statistics;
   rates: RateSampler;
@@ -154,6 +157,7 @@ export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
   if (openCount > 0) info.set("openTransactionCount", String(openCount));
   const heldGroups = parts.pop.groupsAtLimit().slice(0, MAX_GROUPS_NAMED);
   if (heldGroups.length > 0) info.set(GROUPS_AT_PENDING_LIMIT, heldGroups.join(";"));
+  if (parts.mirrors.count > 0) info.set(MIRROR_COUNT, String(parts.mirrors.count));
   const { knownSlaves } = parts.replicaSet;
   if (knownSlaves.length > 0) info.set(KNOWN_SLAVES, knownSlaves.join(";"));
   // The replaced master may still be alive; it learns here that it was replaced.

@@ -4,6 +4,7 @@
  * the console need; the attribute's behaviour is the only other place. [RMQ TopicAttributes, SubscriptionGroupAttributes]
  */
 import { parseMoment } from "../base/text/time_text.ts";
+import { MIRROR_CLOSED } from "./bodies/mirror.ts";
 import type { TopicConfig } from "./bodies/topic_config.ts";
 import { DELIVERIES, DELIVERY, MEMBER_TIMEOUT, MEMBER_TIMEOUT_RANGE, memberTimeoutMs } from "./broadcast.ts";
 import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "./dedup.ts";
@@ -114,6 +115,7 @@ export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<str
       parse: (text) => text.toUpperCase(),
     },
   }],
+  [MIRROR_CLOSED, { changeable: true, problem: oneOf(["true", "false"]) }],
   [LiteAttribute.EXPIRATION, { changeable: true, problem: between(-1, 43_200) }],
   [RESERVE_TIME, {
     changeable: true,

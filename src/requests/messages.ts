@@ -44,6 +44,15 @@ function wantedOf(body: Uint8Array, { topic, offset, tags = "*", sql }: PullFrom
 
 /** Reads from a queue without committing an offset. */
 export async function pull(broker: AdminPeer, from: PullFrom): Promise<Pulled> {
+  const { records, ...range } = await pullRecords(broker, from);
+  return { messages: records === null ? [] : wantedOf(records, from), ...range };
+}
+
+/** Like `pull`, with the records as they are stored. */
+export async function pullRecords(
+  broker: AdminPeer,
+  from: PullFrom,
+): Promise<Omit<Pulled, "messages"> & { readonly records: Uint8Array | null }> {
   const { suspendMs = 0 } = from;
   const fields = pullRequest.encode({
     consumerGroup: TOOLS_GROUP,
@@ -66,13 +75,8 @@ export async function pull(broker: AdminPeer, from: PullFrom): Promise<Pulled> {
     case ResponseCode.PULL_RETRY_IMMEDIATELY:
     case ResponseCode.PULL_OFFSET_MOVED: {
       const { nextBeginOffset, minOffset, maxOffset } = pullResponse.decode(answer.fields);
-      const body = answer.code === ResponseCode.SUCCESS ? answer.body : null;
-      return {
-        messages: body === null ? [] : wantedOf(body, from),
-        nextOffset: nextBeginOffset,
-        minOffset,
-        maxOffset,
-      };
+      const records = answer.code === ResponseCode.SUCCESS ? answer.body : null;
+      return { records, nextOffset: nextBeginOffset, minOffset, maxOffset };
     }
     default:
       throw refusal(answer);

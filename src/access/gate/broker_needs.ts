@@ -35,6 +35,7 @@ import {
 } from "../copies.ts";
 import { KNOWN_VERSION_FIELD } from "../quotas/copy.ts";
 import { diagnosticsNeeds } from "./diagnostics_needs.ts";
+import { mirrorNeeds } from "./mirror_needs.ts";
 import {
   alwaysSuperUser,
   anyUser,
@@ -65,6 +66,7 @@ export function brokerNeeds(
     ...storedMessageNeeds(messageAt, consumes),
     ...topicAndGroupNeeds(cluster),
     ...diagnosticsNeeds(cluster, consumes),
+    ...mirrorNeeds(cluster, consumes),
     ...clusterNeeds(cluster),
     ...userNeeds(cluster),
   });

@@ -3,6 +3,7 @@
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
 import { catalog, type Finding } from "./findings.ts";
 import { MEMBER_KINDS } from "./member_findings.ts";
+import { MIRROR_KINDS } from "./mirror_findings.ts";
 import { SEND_KINDS } from "./send_findings.ts";
 import { SET_KINDS } from "./set_findings.ts";
 
@@ -32,6 +33,7 @@ const KINDS = {
   ...MEMBER_KINDS,
   ...CONSUMER_KINDS,
   ...SEND_KINDS,
+  ...MIRROR_KINDS,
   checksNarrowed: {
     state: "ok",
     subject: ["your rights", "你的权限"],

@@ -3,6 +3,7 @@
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { MAX_DETAIL_LENGTH, type TopicSymptom } from "../../protocol/bodies/broker_health.ts";
+import { isClosedByMirror } from "../../protocol/bodies/mirror.ts";
 import { isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { isUserTopic } from "../../protocol/topic_rules.ts";
 import type { MessageStore } from "../../store/message_store.ts";
@@ -77,7 +78,7 @@ export class TopicWatch {
   *#readOnlySymptoms(config: TopicConfig): Generator<TopicSymptom> {
     const { clock, store, topics } = this.#options;
     const { topicName: topic } = config;
-    if (!isUserTopic(topic) || topics.isSystemTopic(topic)) return;
+    if (!isUserTopic(topic) || topics.isSystemTopic(topic) || isClosedByMirror(config)) return;
     const lastMs = this.#lastStoredMs.get(config) ?? store.queueIdsOf(topic).reduce((latestMs, queueId) => {
       const end = store.maxOffset(topic, queueId);
       // A message that has expired was stored at some early time.

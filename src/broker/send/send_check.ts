@@ -3,6 +3,7 @@
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { decodeBatch, MAX_BATCH_MESSAGES } from "../../protocol/batch_body.ts";
+import { isClosedByMirror, MIRROR_CLOSED } from "../../protocol/bodies/mirror.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";
 import type { SendRequest } from "../../protocol/headers/send.ts";
 import { createUniqueKey } from "../../protocol/message/message_id.ts";
@@ -108,6 +109,7 @@ export class SendCheck {
 
   one(given: SendRequest, body: Uint8Array, bornHost: StoredHost, clientVersion: number): CheckedSend {
     requireBody(body);
+    if (given.maxReconsumeTimes !== ALREADY_ACCEPTED) this.#requireOpen(given.topic);
     const propertyMap = parseProperties(given.properties);
     const send = withLiteDispatch(this.#options, given, propertyMap);
     const { queueId, isNewTopic, isCompacted } = this.#target.of(send, propertyMap);
@@ -132,6 +134,7 @@ export class SendCheck {
   batch(send: SendRequest, body: Uint8Array, bornHost: StoredHost): CheckedBatch {
     requireBody(body);
     const { topic } = send;
+    this.#requireOpen(topic);
     const { maxMessageBytes } = this.#options.settings();
     if (body.length > maxMessageBytes) {
       throw illegal(`the batch has ${body.length} bytes, at most ${maxMessageBytes} are allowed`);
@@ -169,6 +172,16 @@ export class SendCheck {
     }
     const oneRecord = isOneRecord ? this.#innerBatch(bornHost, send, queueId, body, outer) : undefined;
     return { drafts, oneRecord, outer, queueId, isNewTopic };
+  }
+
+  /** @throws ResponseError NO_PERMISSION */
+  #requireOpen(topic: string): void {
+    const config = this.#options.topics.get(topic);
+    if (config === undefined || !isClosedByMirror(config)) return;
+    throw new ResponseError(
+      ResponseCode.NO_PERMISSION,
+      `the topic ${topic} is mirrored, and takes sends only on the other cluster (${MIRROR_CLOSED})`,
+    );
   }
 
   /** @throws ResponseError MESSAGE_ILLEGAL */

@@ -54,6 +54,11 @@ export const FAMILIES: readonly Family[] = [
     load: async () => (await import("./mqtt_commands.ts")).mqttCommands,
   },
   {
+    name: "mirror",
+    summary: "Copy topics and groups to another cluster, and switch over",
+    load: async () => (await import("./mirror_commands.ts")).mirrorCommands,
+  },
+  {
     name: "user",
     summary: "Manage users",
     load: async () => (await import("./access/user_commands.ts")).userCommands,

@@ -8,6 +8,10 @@
 export const DELIVERY_TOPIC = "rmq_sys_delivery~state";
 /** Which dead letters were resent or dropped, and which messages were skipped. */
 export const DECISIONS_TOPIC = "rmq_sys_delivery~decisions";
+/** How far mirrors have copied to this broker. */
+export const MIRROR_STATE_TOPIC = "rmq_sys_delivery~mirrors";
+/** The delayed and timed messages of mirrored brokers, until a cutover. */
+export const MIRROR_WAITING_TOPIC = "rmq_sys_delivery~mirrored";
 /** The decisions and staged messages of JMS transactions. */
 export const JMS_COMMITS_TOPIC = "rmq_sys_jms~commits";
 /** MQTT's sessions and retained messages; queue 0 has their changes. */
@@ -30,4 +34,6 @@ export function isPrivateQueueName(name: string): boolean {
 export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
   [DELIVERY_TOPIC, 0x726d716a],
   [DECISIONS_TOPIC, 0x726d7164],
+  [MIRROR_STATE_TOPIC, 0x726d716d],
+  [MIRROR_WAITING_TOPIC, 0x726d7177],
 ]);

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The rights of a mirror on its target. A waiting message can reach only a topic whose stream was opened. */
+import { decodeMirrorChange, type MirrorChange } from "../../protocol/bodies/mirror.ts";
+import { MalformedError } from "../../protocol/header.ts";
+import { isRetryTopic, normalTopicOf } from "../../protocol/message/retry_topic.ts";
+import { isWaitingTopic } from "../../protocol/topic_rules.ts";
+import { type Need, onCluster, onGroup, onTopic } from "../access.ts";
+import { type ConsumesTopic, onPoppedFrom } from "../copies.ts";
+import type { NeedsByName } from "./needs.ts";
+
+export function mirrorNeeds(cluster: string, consumes: ConsumesTopic): NeedsByName {
+  const update = onCluster(cluster, "Update");
+  const writing = (topic: string): Need[] =>
+    isWaitingTopic(topic) ? [] : [onTopic(topic, "Pub"), ...onPoppedFrom(topic, ["Pub"], consumes)];
+  return {
+    GET_MIRRORS: () => [onCluster(cluster, "Get")],
+    UPDATE_MIRROR(_, body) {
+      const change = changeOf(body);
+      if (change === undefined) return [update];
+      const topics = new Set("streams" in change ? change.streams.map(({ topic }) => topic) : []);
+      const moving = ("groups" in change ? change.groups : []).flatMap(({ group, topic }) => {
+        const origin = normalTopicOf(topic, group);
+        return [onGroup(group, "Update"), ...isRetryTopic(origin) ? [] : writing(origin)];
+      });
+      return [update, ...[...topics].flatMap(writing), ...moving];
+    },
+    APPEND_MIRRORED: ({ topic = "" }) => [update, ...writing(topic)],
+    CUT_OVER_MIRROR: () => [update],
+  };
+}
+
+/** Undefined for a body that the handler refuses too. */
+function changeOf(body: Uint8Array | null): MirrorChange | undefined {
+  try {
+    return decodeMirrorChange(body);
+  } catch (error) {
+    if (error instanceof MalformedError) return undefined;
+    throw error;
+  }
+}

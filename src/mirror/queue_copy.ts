@@ -1,0 +1,272 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Copies one queue: it reads the next batch while the target stores the last one. */
+import { Buffer } from "node:buffer";
+import { describeError } from "../admin/checks/sentences.ts";
+import type { LastRead, Stream } from "../protocol/bodies/mirror.ts";
+import { asBuffer, type MessageRecord } from "../protocol/message/record.ts";
+import { mapRecords, requireRecord } from "../protocol/message/records.ts";
+import { ResponseError } from "../protocol/response_error.ts";
+import type { AdminPeer } from "../requests/ask.ts";
+import { pullRecords } from "../requests/messages.ts";
+import type { Append, LinkApi } from "../requests/mirrors.ts";
+import { type Budget, pause } from "./budget.ts";
+
+const LONG_POLL_MS = 15_000;
+const RETRY_MS = 1000;
+/** After a read that has not advanced: the source is congested, or does not hold pulls. */
+const EMPTY_PAUSE_MS = 20;
+/** At the end of a queue, messages gather for this long, because each batch costs the target a record. */
+const GATHER_MS = 50;
+const POLL_COUNT = 32;
+const MAX_PULL_COUNT = 1024;
+/** Brokers give 8 to 32 messages to a pull, so a backlog is read with many pulls at once. */
+const MAX_PULLS = 128;
+/** Keeps a batch within a frame when messages grow suddenly. */
+const MAX_BATCH_BYTES = 2 << 20;
+
+export interface QueueCopyOptions {
+  readonly source: AdminPeer;
+  readonly link: LinkApi;
+  readonly stream: Stream;
+  readonly budget: Budget;
+  /** Without it, every record is copied. */
+  readonly isWanted: ((record: MessageRecord) => boolean) | undefined;
+  /** See `appendMirroredRequest`. */
+  readonly delayMs: number;
+  readonly report: (line: string) => void;
+}
+
+interface Batch {
+  readonly blocks: readonly Uint8Array[];
+  readonly next: number;
+  readonly missedCount: number;
+}
+
+export class QueueCopy {
+  /** The offset up to which the target has stored the queue. */
+  next: number;
+  /** The end of the queue, as last seen. */
+  end = 0;
+  /** Why the source refuses reads. */
+  problem: string | undefined;
+  readonly #options: QueueCopyOptions;
+  readonly #stopping = new AbortController();
+  #last: LastRead | undefined;
+  /** The source may have lost messages that were read. */
+  #isInDoubt = true;
+  /** While in doubt: the end of a shorter queue that has no new message. */
+  #shortEnd = -1;
+  /** What the source gave to the last pull that it cut short. */
+  #pullCount = 1;
+  #bytesPerMessage = Infinity;
+
+  constructor(options: QueueCopyOptions) {
+    this.#options = options;
+    this.next = options.stream.next;
+    this.#last = options.stream.last;
+  }
+
+  /** Whether the target has the source's messages before `end`. */
+  has(end: number): boolean {
+    return this.next >= end && (!this.#isInDoubt || end <= this.#shortEnd);
+  }
+
+  /** Call if the queue was seen to be shorter than what was copied. */
+  doubt(): void {
+    this.#isInDoubt = true;
+  }
+
+  stop(): void {
+    this.#stopping.abort();
+  }
+
+  /** Rejects when a connection fails or the target refuses. The position is then unknown. */
+  async run(): Promise<void> {
+    const { signal } = this.#stopping;
+    while (!signal.aborted) {
+      try {
+        if (this.#isInDoubt) await this.#verify();
+        else await this.#copy();
+      } catch (error) {
+        if (!(error instanceof SourceRefusal)) throw error;
+        this.problem = `${this.#name}: ${error.message}`;
+        this.#isInDoubt = true;
+        await pause(RETRY_MS, signal);
+      }
+    }
+  }
+
+  get #name(): string {
+    return `${this.#options.stream.topic}, queue ${this.#options.stream.queueId}`;
+  }
+
+  async #copy(): Promise<void> {
+    const { budget } = this.#options;
+    const { signal } = this.#stopping;
+    let storing: Promise<void> | undefined;
+    try {
+      for (let offset = this.next; !signal.aborted && !this.#isInDoubt;) {
+        const isBehind = offset < this.end;
+        if (isBehind) await budget.enter();
+        const leave = () => isBehind ? budget.leave() : undefined;
+        let batch: Batch;
+        try {
+          batch = await this.#read(offset, isBehind);
+          await budget.pay(batch.blocks.reduce((sum, { length }) => sum + length, 0), signal);
+          await storing;
+        } catch (error) {
+          leave();
+          throw error;
+        }
+        if (batch.next <= offset || signal.aborted || this.#isInDoubt) {
+          leave();
+          await pause(EMPTY_PAUSE_MS, signal);
+          continue;
+        }
+        storing = this.#store(batch).finally(leave);
+        // A long poll must not hide the failure.
+        storing.catch(() => this.doubt());
+        offset = batch.next;
+        if (offset >= this.end) await Promise.all([storing, pause(GATHER_MS, signal)]);
+      }
+    } finally {
+      await storing;
+    }
+  }
+
+  async #read(offset: number, isBehind: boolean): Promise<Batch> {
+    const step = this.#pullCount;
+    const fittingCount = Math.max(1, Math.floor(this.#options.budget.batchBytes / this.#bytesPerMessage));
+    const wantedCount = Math.min(this.end - offset, fittingCount);
+    const pullCount = isBehind ? Math.min(MAX_PULLS, Math.ceil(wantedCount / step)) : 1;
+    // The last pull finds out whether the source gives more.
+    const lastCount = isBehind ? Math.min(MAX_PULL_COUNT, Math.max(step, fittingCount)) : POLL_COUNT;
+    const pulls = await Promise.all(Array.from({ length: pullCount }, (_, at) => {
+      return this.#pull(
+        offset + at * step,
+        at === pullCount - 1 ? lastCount : step,
+        isBehind ? 0 : LONG_POLL_MS,
+      );
+    }));
+    const [{ minOffset, maxOffset }] = pulls;
+    this.end = pulls.at(-1)!.maxOffset;
+    if (offset > maxOffset) this.doubt();
+    if (offset < minOffset && pulls[0].records === null) {
+      return { blocks: [], next: minOffset, missedCount: minOffset - offset };
+    }
+    const blocks: Uint8Array[] = [];
+    let [next, byteCount] = [offset, 0];
+    for (const [at, { records, nextOffset, minOffset }] of pulls.entries()) {
+      const from = offset + at * step;
+      if (from !== next || nextOffset <= from || byteCount > MAX_BATCH_BYTES) break;
+      if (records === null && from < minOffset) break;
+      next = nextOffset;
+      if (records === null) continue;
+      blocks.push(records);
+      byteCount += records.length;
+      this.#bytesPerMessage = records.length / (next - from);
+      if (next < this.end) this.#pullCount = Math.min(next - from, MAX_PULL_COUNT);
+    }
+    return { blocks, next, missedCount: 0 };
+  }
+
+  async #store({ blocks, next, missedCount }: Batch): Promise<void> {
+    const { stream, isWanted, report } = this.#options;
+    const lastBlock = blocks.at(-1);
+    const last = lastBlock &&
+      lastReadOf(requireRecord(lastBlock, mapRecords([lastBlock], (_, at) => at).at(-1)));
+    const wanted = isWanted === undefined ? blocks : blocks.flatMap((block) => selected(block, isWanted));
+    // A waiting message that is gone has been delivered.
+    const lostCount = stream.targetQueueId < 0 ? 0 : missedCount;
+    await this.#append({ next, missedCount: lostCount, isRewind: false }, last, Buffer.concat(wanted));
+    this.#last = last ?? this.#last;
+    if (lostCount > 0) {
+      report(`${this.#name}: the source deleted ${lostCount} messages before they were copied`);
+    }
+  }
+
+  async #append(
+    change: Pick<Append, "next" | "missedCount" | "isRewind">,
+    last?: LastRead,
+    records?: Uint8Array,
+  ): Promise<void> {
+    const { link, delayMs, stream: { topic, queueId } } = this.#options;
+    await link.append({
+      ...change,
+      topic,
+      queueId,
+      delayMs,
+      from: this.next,
+      lastOffset: last?.offset,
+      lastBornMs: last?.bornMs ?? 0,
+      lastBodyCrc: last?.bodyCrc ?? 0,
+      lastStoreMs: last?.storeMs ?? 0,
+    }, records);
+    this.next = change.next;
+  }
+
+  /**
+   * A source that replicates asynchronously can lose its newest messages, and a topic can be created anew. Either
+   * way, new messages take offsets that were read already. They are stored later than the last one that was read.
+   */
+  async #verify(): Promise<void> {
+    const last = this.#last;
+    this.#shortEnd = -1;
+    const { record, minOffset, maxOffset } = await this.#recordFrom(last?.offset ?? this.next);
+    const isReplaced = last !== undefined && record?.queueOffset === last.offset &&
+      (record.bornTimestampMs !== last.bornMs || record.bodyCrc !== last.bodyCrc);
+    if (!isReplaced && maxOffset >= this.next) {
+      this.end = maxOffset;
+      this.#isInDoubt = false;
+      return;
+    }
+    const isNew = async (offset: number) =>
+      last !== undefined && ((await this.#recordFrom(offset)).record?.storeTimestampMs ?? 0) > last.storeMs;
+    // A new master may not show the end of its log yet, so a shorter queue alone proves nothing.
+    if (!isReplaced && (maxOffset <= minOffset || !await isNew(maxOffset - 1))) {
+      this.#shortEnd = maxOffset;
+      return await pause(RETRY_MS, this.#stopping.signal);
+    }
+    let [low, high] = [minOffset, isReplaced ? last.offset : maxOffset - 1];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      if (await isNew(middle)) high = middle;
+      else low = middle + 1;
+    }
+    this.#options.report(
+      `${this.#name}: the source has lost its messages from offset ${low} on; the target keeps them`,
+    );
+    await this.#append({ next: low, missedCount: 0, isRewind: true });
+    this.#last = undefined;
+  }
+
+  async #recordFrom(offset: number) {
+    const { records, minOffset, maxOffset } = await this.#pull(offset, 1, 0);
+    return { record: records === null ? undefined : requireRecord(records), minOffset, maxOffset };
+  }
+
+  async #pull(offset: number, maxCount: number, suspendMs: number) {
+    const { source, stream: { topic, queueId } } = this.#options;
+    try {
+      const pulled = await pullRecords(source, { topic, queueId, offset, maxCount, suspendMs });
+      this.problem = undefined;
+      return pulled;
+    } catch (error) {
+      throw error instanceof ResponseError ? new SourceRefusal(describeError(error)) : error;
+    }
+  }
+}
+
+/** The source has refused a read of one queue. Other queues go on. */
+class SourceRefusal extends Error {}
+
+function lastReadOf({ queueOffset, bornTimestampMs, bodyCrc, storeTimestampMs }: MessageRecord): LastRead {
+  return { offset: queueOffset, bornMs: bornTimestampMs, bodyCrc, storeMs: storeTimestampMs };
+}
+
+function selected(block: Uint8Array, isWanted: (record: MessageRecord) => boolean): Uint8Array[] {
+  return mapRecords([asBuffer(block)], (bytes, at) => {
+    const record = requireRecord(bytes, at, false);
+    return isWanted(record) ? [bytes.subarray(at, at + record.totalBytes)] : [];
+  }).flat();
+}

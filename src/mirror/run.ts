@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Keeps every broker set of the source copied, through all failures, until it is told to stop. */
+import { describeError } from "../admin/checks/sentences.ts";
+import { pause } from "./budget.ts";
+import { place } from "./placement.ts";
+import { type Mirror, ROUND_MS, SetCopy } from "./set_copy.ts";
+
+const RETRY_MS = 1000;
+const NEW_SETS_MS = 5000;
+const PROGRESS_MS = 10_000;
+/** A source with many topics spends at most this share of its time on surveys. */
+const SURVEY_SHARE = 0.25;
+const MAX_REST_MS = 10_000;
+
+export async function runMirror(mirror: Mirror, signal: AbortSignal): Promise<void> {
+  const sets = new Map<string, Promise<void>>();
+  const say = changesTo(mirror.report);
+  while (!signal.aborted) {
+    try {
+      for (const { name } of (await mirror.from.masters()).masters) {
+        if (!sets.has(name)) sets.set(name, keepCopied(mirror, name, signal));
+      }
+      say(undefined);
+    } catch (error) {
+      say(describeError(error));
+    }
+    await pause(sets.size === 0 ? RETRY_MS : NEW_SETS_MS, signal);
+  }
+  await Promise.all(sets.values());
+}
+
+async function keepCopied(mirror: Mirror, name: string, signal: AbortSignal): Promise<void> {
+  const { from, to } = mirror;
+  const report = (line: string) => mirror.report(`${name}: ${line}`);
+  const say = changesTo(report);
+  for (; !signal.aborted; await pause(RETRY_MS, signal)) {
+    let copy: SetCopy | undefined;
+    try {
+      const { masters } = await from.masters();
+      const source = masters.find((master) => master.name === name);
+      if (source === undefined) throw new Error("it has no master");
+      const placement = await place(from, to, source, masters);
+      const isCutOver = placement.link?.cutOverMs !== undefined;
+      copy = isCutOver ? undefined : await SetCopy.start(mirror, placement, false);
+      if (isCutOver || copy?.isCutOver) say(`it is cut over to ${to.name}, so nothing is copied`);
+      else if (copy === undefined) say("standing by while another mirror copies it");
+      else await follow(copy, signal, say, report);
+    } catch (error) {
+      if (!signal.aborted) say(`${describeError(error)}; trying again`);
+    } finally {
+      await copy?.leave();
+    }
+  }
+}
+
+async function follow(
+  copy: SetCopy,
+  signal: AbortSignal,
+  say: (state: string) => void,
+  report: (line: string) => void,
+): Promise<void> {
+  let problems: readonly string[] = [];
+  let progressMs = performance.now();
+  while (!signal.aborted) {
+    const startMs = performance.now();
+    await copy.round();
+    say(`copying to ${copy.placement.target.name}`);
+    copy.problems.filter((one) => !problems.includes(one)).forEach((one) => report(one));
+    problems = copy.problems;
+    if (copy.isCaughtUp) progressMs = startMs;
+    else if (startMs - progressMs >= PROGRESS_MS) {
+      progressMs = startMs;
+      report(`catching up, ${copy.lagCount} messages to go`);
+    }
+    const periodMs = Math.max(ROUND_MS, Math.min(MAX_REST_MS, copy.surveyMs / SURVEY_SHARE));
+    await pause(Math.max(0, startMs + periodMs - performance.now()), signal);
+  }
+}
+
+/** Reports a state only if it differs from the last. */
+function changesTo(report: (line: string) => void): (state: string | undefined) => void {
+  let last: string | undefined;
+  return (state) => {
+    if (state !== undefined && state !== last) report(state);
+    last = state;
+  };
+}

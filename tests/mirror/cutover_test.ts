@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Groups, waiting messages, `rmq mirror cutover`, and the way back. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { SimpleConsumer } from "../../src/client/mod.ts";
+import { RequestCode } from "../../src/protocol/request_code.ts";
+import { ask } from "../../src/requests/ask.ts";
+import { writeOffset } from "../../src/requests/offsets.ts";
+import { positionAt } from "../harness/broker_set.ts";
+import { eventually, until } from "../harness/until.ts";
+import { numbered, readQueue, readTopic, type TestSite, twoSites } from "./sites.ts";
+
+const BACK = { from: "west", to: "east" };
+const HOUR_MS = 3_600_000;
+
+/** The ids of the messages that wait in a site's timers. */
+async function timersOf(site: TestSite): Promise<string[]> {
+  return (await readQueue(site.master(), "rmq_sys_wheel_timer", 0)).map(({ messageId }) => messageId).sort();
+}
+
+test("groups follow, unless they consume on the target", async () => {
+  await using sites = await twoSites({ eastSets: ["east-a", "east-b"] });
+  const { east, west, mirrors } = sites;
+  // An expired message is not copied, so the offsets differ.
+  await east.send("orders", ["expired"], { properties: { TTL_MS: "1" } });
+  await east.send("orders", numbered("a", 10));
+  await east.send("orders", numbered("b", 3), { set: 1 });
+  await eventually(async () => !(await east.bodies("orders")).includes("expired"));
+  for (const group of ["billing", "early"]) await east.commit(group, "orders", 8);
+  await east.commit("billing", "orders", 2, 1);
+  mirrors.run("orders");
+  await mirrors.caughtUp({}, 2);
+  assert.deepEqual((await west.bodies("orders", "billing")).sort(), ["a7", "a8", "a9", "b2"]);
+
+  const queueId = (await readTopic(west, "orders")).findIndex(({ length }) => length === 10);
+  await writeOffset(west.master(), { group: "early", topic: "orders", queueId, offset: 8 });
+  await east.commit("early", "orders", 11);
+  await east.commit("billing", "orders", 7);
+  await mirrors.caughtUp({}, 2);
+  assert.deepEqual((await west.bodies("orders", "billing")).sort(), ["a6", "a7", "a8", "a9", "b2"]);
+
+  await east.commit("billing", "orders", 11);
+  await east.send("orders", ["last"]);
+  const { movedGroups, ownGroups } = await mirrors.json("cutover", ["--yes"]);
+  assert.deepEqual([movedGroups, ownGroups], [["billing"], ["early"]]);
+  assert.deepEqual((await west.bodies("orders", "billing")).sort(), ["b2", "last"]);
+  assert.deepEqual((await west.bodies("orders", "early")).filter((body) => body < "b"), ["a8", "a9"]);
+  await assert.rejects(east.send("orders", ["too late"]));
+  await west.send("orders", ["at west"]);
+});
+
+test("after a lost source, delayed messages and retries arrive once, and the rest when it returns", async () => {
+  await using sites = await twoSites({ eastPairs: ["recallMessageEnable=true"] });
+  const { east, west, mirrors } = sites;
+  const inAnHour = { properties: { TIMER_DELIVER_MS: String(Date.now() + HOUR_MS) } };
+  const stop = mirrors.run("orders");
+  await mirrors.caughtUp();
+  await east.send("orders", ["failed"]);
+  await east.send("orders", ["delayed 1s"], { properties: { DELAY: "1" } });
+  await east.send("orders", ["timed 1s"], { properties: { TIMER_DELAY_MS: "1000" } });
+  await east.send("orders", ["delayed 1h"], { properties: { DELAY: "2" } });
+  await east.send("orders", ["timed 1h"], inAnHour);
+  const { recallHandle } = await east.send("orders", ["recalled"], inAnHour);
+  await ask(east.master(), RequestCode.RECALL_MESSAGE, { topic: "orders", recallHandle });
+  await east.commit("billing", "orders", 1);
+  const [[failed]] = await readTopic(east, "orders");
+  const back = {
+    group: "billing",
+    offset: String(failed.physicalOffset),
+    delayLevel: "2",
+    unitMode: "false",
+  };
+  await ask(east.master(), RequestCode.CONSUMER_SEND_MSG_BACK, back);
+  await eventually(async () => (await east.bodies("orders")).length === 3);
+  await mirrors.caughtUp();
+  await stop();
+  await east.send("orders", ["not passed on"]);
+  await east.send("orders", ["due meanwhile"], { properties: { DELAY: "1" } });
+  await eventually(async () => (await east.bodies("orders")).length === 5);
+  await east.members[0].stop();
+
+  const lost = await mirrors.command("cutover", ["--source-lost", "--yes"]);
+  assert.match(lost.out, /taken over 3 delayed messages\.\nwest has all that east had stored at 2/);
+  const timers = await readQueue(west.master(), "rmq_sys_wheel_timer", 0);
+  assert.deepEqual(await timersOf(west), ["delayed 1h", "failed", "timed 1h"]);
+  const timerOf = (id: string) => timers.find(({ messageId }) => messageId === id)!.properties;
+  assert.equal(timerOf("failed").get("REAL_TOPIC"), "%RETRY%billing");
+  const earlyMs = Number(inAnHour.properties.TIMER_DELIVER_MS) -
+    Number(timerOf("timed 1h").get("TIMER_OUT_MS"));
+  assert.ok(earlyMs > 0 && earlyMs <= 100, "it is in the slot that ends at its time");
+
+  // The master dies in the middle of the cutover.
+  await west.loseLogFrom(timers[1].physicalOffset);
+  assert.equal((await mirrors.json("cutover", ["--source-lost", "--yes"])).scheduledCount, 2);
+  assert.deepEqual(await timersOf(west), ["delayed 1h", "failed", "timed 1h"]);
+
+  await east.members[0].start();
+  mirrors.run("orders", BACK);
+  await until(() =>
+    mirrors.log.includes("Before mirroring back, run `rmq mirror cutover --from east --to west`")
+  );
+  await west.send("orders", ["at west"]);
+  await mirrors.json("cutover", ["--yes"]);
+  await eventually(async () => (await west.bodies("orders")).includes("due meanwhile"));
+  assert.deepEqual(
+    (await west.bodies("orders", "billing")).sort(),
+    ["at west", "delayed 1s", "due meanwhile", "not passed on", "timed 1s"],
+  );
+});
+
+test("a group that pops gets its retries and what it had not acknowledged", async () => {
+  await using sites = await twoSites();
+  const { east, west, mirrors } = sites;
+  await east.send("orders", ["done", "retried", "held"]);
+  await east.commit("billing", "orders", 0);
+  const consumerAt = ({ nameServers }: TestSite) =>
+    new SimpleConsumer({ nameServers, group: "billing", subscriptions: { orders: "*" } });
+  const first = consumerAt(east);
+  const stopping = new AbortController();
+  let hasFailed = false;
+  const running = first.run(async (message) => {
+    if (message.text() === "retried" && !hasFailed) {
+      hasFailed = true;
+      await message.retry({ delay: 1 });
+    } else if (message.text() !== "done") await once(stopping.signal, "abort");
+  }, { concurrency: 3 });
+  await eventually(async () => (await east.bodies("%RETRY%billing_orders")).length === 1);
+  await eventually(async () => await positionAt(east.members[0], "orders", "billing") === 2);
+  mirrors.run("orders");
+  await mirrors.caughtUp();
+  await mirrors.json("cutover", ["--source-lost", "--yes"]);
+  stopping.abort();
+  await first.stop();
+  await running;
+  const second = consumerAt(west);
+  const received: string[] = [];
+  for await (const message of second) {
+    received.push(message.text());
+    await message.ack();
+    if (received.includes("held") && received.includes("retried")) break;
+  }
+  await second.stop();
+  assert.deepEqual(received.sort(), ["held", "retried"]);
+});
+
+test("mirroring back and forth sends no message in a circle, and groups go along", async () => {
+  await using sites = await twoSites();
+  const { east, west, mirrors } = sites;
+  await east.send("orders", ["e0", "e1"]);
+  await east.commit("billing", "orders", 1);
+  await east.commit("slow", "orders", 0);
+  mirrors.run("orders");
+  await mirrors.caughtUp();
+  mirrors.run("orders", BACK);
+  await until(() => mirrors.log.includes("west is a mirror of east"));
+  await mirrors.json("cutover", ["--yes"]);
+
+  await west.send("orders", ["w0", "w1"]);
+  await west.commit("billing", "orders", 3);
+  await mirrors.caughtUp(BACK);
+  await mirrors.json("cutover", ["--yes"], BACK);
+  assert.deepEqual(await east.bodies("orders", "billing"), ["w1"]);
+  assert.deepEqual(await east.bodies("orders", "slow"), ["e0", "e1", "w0", "w1"]);
+
+  await east.send("orders", ["e2"]);
+  await east.commit("billing", "orders", 4);
+  await mirrors.caughtUp();
+  for (const site of [east, west]) {
+    assert.deepEqual(await site.bodies("orders"), ["e0", "e1", "w0", "w1", "e2"]);
+  }
+  assert.deepEqual(await west.bodies("orders", "billing"), ["e2"]);
+  assert.deepEqual(await west.bodies("orders", "slow"), ["e0", "e1", "w0", "w1", "e2"]);
+});

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A mirror needs the rights that the manual lists. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Producer } from "../../src/client/producer.ts";
+import { Rmq } from "../cli/admin/rmq.ts";
+import { startTestCluster } from "../harness/cluster.ts";
+import { until } from "../harness/until.ts";
+import { bodiesOf, Mirrors, readTopic } from "./sites.ts";
+
+const PASSWORD = "12345678";
+const SOURCE_RIGHTS = {
+  "Cluster:*": "Get",
+  "Topic:orders": "Sub,Get,Create",
+  "Topic:SCHEDULE_TOPIC_XXXX": "Sub,Get",
+  "Topic:rmq_sys_wheel_timer": "Sub,Get",
+  "Group:*": "Sub,Get",
+};
+const TARGET_RIGHTS = {
+  "Cluster:*": "Get,Update",
+  "Topic:orders": "Pub,Get,Create",
+  "Group:*": "Sub,Get,Create,Update",
+};
+
+async function securedSite() {
+  const cluster = await startTestCluster(
+    "authenticationEnabled=true",
+    "authorizationEnabled=true",
+    `initAuthenticationUser={"username":"admin","password":"${PASSWORD}"}`,
+  );
+  const nameServers = cluster.nameServer.address;
+  const file = join(cluster.directory, "password");
+  writeFileSync(file, PASSWORD);
+  const rmq = new Rmq(nameServers, ["--access-key", "admin", "--secret-key-file", file, "--timeout", "60s"]);
+  return {
+    rmq,
+    admin: { nameServers, credentials: { accessKey: "admin", secretKey: PASSWORD } },
+    /** @returns the context of a new user */
+    async user(name: string, rights: Record<string, string>) {
+      assert.equal((await rmq.run(["user", "create", name, "--password-file", file])).status, 0);
+      for (const [resource, actions] of Object.entries(rights)) {
+        await rmq.run(["acl", "allow", name, "--resource", resource, "--action", actions]);
+      }
+      return { namesrv: nameServers, "access-key": name, "secret-key-file": file };
+    },
+    [Symbol.asyncDispose]: () => cluster.stop(),
+  };
+}
+
+test("the manual's rights are enough, and a mirror without Pub stores nothing", async () => {
+  await using east = await securedSite();
+  await using west = await securedSite();
+  await using mirrors = new Mirrors({
+    east: await east.user("mirror", SOURCE_RIGHTS),
+    west: await west.user("mirror", TARGET_RIGHTS),
+    weak: await west.user("weak", { ...TARGET_RIGHTS, "Topic:orders": "Get,Create" }),
+    monitor: await west.user("monitor", { "Cluster:*": "Get" }),
+  });
+  await east.rmq.ok("topic", "create", "orders", "--queues", "1");
+  await east.rmq.ok("topic", "create", "%RETRY%billing", "--queues", "1");
+  await east.rmq.ok("group", "create", "billing");
+  const producer = new Producer({ ...east.admin, group: "shop", timeoutMs: 60_000 });
+  for (const more of [{}, { delayLevel: 18 }, { delayMs: 3_600_000 }]) {
+    await producer.send({ topic: "orders", body: "order", ...more });
+  }
+  await producer.stop();
+  await east.rmq.ok("offset", "reset", "billing", "orders", "--to", "1h", "--yes");
+
+  const stop = mirrors.run("orders", { to: "weak" });
+  await until(() => mirrors.log.includes("no permission"));
+  assert.match(mirrors.log, /weak.*Topic:orders/);
+  await stop();
+  assert.deepEqual(await readTopic(west.admin, "orders"), []);
+  mirrors.run("orders");
+  await mirrors.caughtUp({ to: "monitor" });
+  assert.match(
+    (await mirrors.command("cutover", ["--source-lost", "--yes"], { to: "monitor" })).err,
+    /no permission/,
+  );
+  const { movedGroups, scheduledCount } = await mirrors.json("cutover", ["--yes"]);
+  assert.deepEqual([movedGroups, scheduledCount], [["billing"], 2]);
+  assert.deepEqual((await readTopic(west.admin, "orders", "billing")).map(bodiesOf), [["order"]]);
+});
