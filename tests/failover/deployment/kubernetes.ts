@@ -18,11 +18,14 @@ import type { Container, ContainerHost } from "./container_host.ts";
 const [API_PORT, STORE_PORT] = [6443, 6479];
 const NAMESPACE = "/api/v1/namespaces/default";
 const LOOK_MS = 1000;
+/** A kubelet takes readiness away after three failed probes, which are 5 s apart. */
+const UNREADY_MS = 10_000;
 
 interface Pod {
   readonly container: Container;
   readonly child: Child;
   isReady?: boolean;
+  lastReadyMs?: number;
   isEnding?: boolean;
 }
 
@@ -134,8 +137,10 @@ export class Kubernetes {
     if (pod.isEnding) return;
     if (!pod.child.isRunning) throw new Error(`${name} has ended\n${pod.child.tail()}`);
     const { machine, probes: [readiness] } = pod.container;
-    const isReady = await fetch(`http://${this.#site.hosts[machine].ip}:${readiness}`)
+    const passes = await fetch(`http://${this.#site.hosts[machine].ip}:${readiness}`)
       .then((response) => response.text().then(() => response.ok), () => false);
+    if (passes) pod.lastReadyMs = performance.now();
+    const isReady = performance.now() - (pod.lastReadyMs ?? -Infinity) < UNREADY_MS;
     if (isReady === pod.isReady) return;
     const condition = { type: "Ready", status: isReady ? "True" : "False", lastTransitionTime: new Date() };
     await this.#call("PATCH", `${path}/status`, { status: { phase: "Running", conditions: [condition] } });
