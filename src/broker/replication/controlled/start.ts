@@ -33,6 +33,9 @@ const logger = getLogger(["rmq", "member"]);
 /** A stopping member has nowhere to forward to after this long without a master. */
 const NO_SUCCESSOR_MS = 5000;
 const LEAVING_LOOK_MS = 100;
+/** How long a stopping master asks for a handover. A drain or a reboot also stops a controller and etcd's leader. */
+const RESIGN_MS = 10_000;
+const RESIGN_RETRY_MS = 500;
 /** How long a start waits for the controller. The broker then runs without a role until one answers. */
 const FIRST_ROLE_MS = 5000;
 /** In a role change, how long connections may take to end. */
@@ -153,14 +156,29 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   await member.start();
   const aborted = new Promise((resolve) => stopping?.addEventListener("abort", resolve));
   await atMost(clock, FIRST_ROLE_MS, Promise.race([member.firstAttempt, aborted]));
+  const resign = async (patienceMs: number) => {
+    const endMs = clock.monotonicMs() + patienceMs;
+    while (true) {
+      try {
+        return await member.resign(() => {
+          relay.onLeaving();
+          return current!.setRole.handOver();
+        });
+      } catch (error) {
+        if (clock.monotonicMs() + RESIGN_RETRY_MS >= endMs) {
+          return logger.warn("stopping without a handover: {error}", { error: messageOf(error) });
+        }
+      }
+      // The request may have had its effect although it failed.
+      member.wake();
+      await sleep(clock, RESIGN_RETRY_MS);
+    }
+  };
   /** Producers keep sending to a former master until they poll their routes. */
   const leave = async () => {
     const forwardMs = options.settings().shutdownForwardMs;
     if (forwardMs === 0) return;
-    await member.resign(() => {
-      relay.onLeaving();
-      return current!.setRole.handOver();
-    }).catch((error) => logger.warn("stopping without a handover: {error}", { error: messageOf(error) }));
+    await resign(Math.min(forwardMs, RESIGN_MS));
     let followedMs = clock.monotonicMs();
     while ((relay.steppedDownAgoMs ?? Infinity) < forwardMs) {
       if (current!.setRole.isFollowing) followedMs = clock.monotonicMs();

@@ -106,7 +106,7 @@ export interface SetOptions {
 
 export function withSet(
   options: SetOptions,
-  run: (set: ControlledSet) => Promise<void>,
+  run: (set: ControlledSet, controller: Dispatch) => Promise<void>,
 ): () => Promise<void> {
   return async () => {
     const { count = 2, pairs = [], credentials, hasOwnNetwork = false } = options;
@@ -130,7 +130,7 @@ export function withSet(
           new CuttableMember(await set.member(`member-${members.length + 1}`), proxy, hasOwnNetwork),
         );
       }
-      await run(stepsOf(set, members, engine, client, `127.0.0.1:${server.port}`));
+      await run(stepsOf(set, members, engine, client, `127.0.0.1:${server.port}`), dispatch);
     } finally {
       controller.halt();
       for (const member of members) member.heal();
