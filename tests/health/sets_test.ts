@@ -7,6 +7,7 @@ import { CLOSED, passwordOf } from "../access/closed_broker.ts";
 import { etcdMissing, etcdTest } from "../failover/etcd.ts";
 import { eventually, until } from "../harness/until.ts";
 import { Client as MqttClient, KEPT } from "../mqtt/client.ts";
+import { scrape } from "./alerts.ts";
 import { doctor, fault, problems, visitConsole } from "./catalogue.ts";
 import { Site, type SiteBroker } from "./site.ts";
 
@@ -22,6 +23,12 @@ fault("etcd is dead", {
   const { etcd } = await site.controlledSet(2);
   await isHealthy();
   await etcd.kill();
+  // The slave goes on following its master after it has missed the controller.
+  await eventually(async () =>
+    [...await scrape(site.targets, 30_000)]
+      .filter(([name]) => name.startsWith("rmq_member_controller_reachable{"))
+      .every(([, value]) => value === 0)
+  );
 });
 
 fault("one of three members of etcd is dead", {

@@ -172,8 +172,11 @@ export class SetRole implements ReplicaRole {
     return !(following?.hasCaughtUp && isListed);
   }
 
+  /** A slave that hears its master fills its role without a controller. */
   get problem(): string | undefined {
-    return this.#member.problem;
+    const { following } = this.#role;
+    const followsAlone = !this.#member.reachesController && following?.isFollowing && following.hearsMaster;
+    return followsAlone ? undefined : this.#member.problem;
   }
 
   get isActive(): boolean {
