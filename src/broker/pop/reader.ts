@@ -126,6 +126,11 @@ export class PopReader {
     const { cursors, clock } = this.#options;
     const cursor = this.#cursorFor(visit);
     const next = cursor?.next ?? cursors.nextOf(topic, group, queueId);
+    // A full response only asks whether another pop should be woken.
+    if (query.order === "KEY" && cursor?.lines?.readyCount && popped.roomFor(query) <= 0) {
+      popped.restCount += cursor.lines.readyCount + this.#unread(topic, queueId, next);
+      return;
+    }
     const isPlain = takesAll(query, topic) && !cursors.retriesInPlace(group, false);
     const selection = isPlain ? undefined : this.#select(query, cursor, popped);
     const runs = this.#runsFor(visit, cursor, selection, next);
