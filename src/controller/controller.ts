@@ -12,10 +12,13 @@ import { describe, hasMembers } from "./membership.ts";
 import { PreferredMasters } from "./preferred_masters.ts";
 import { Presence } from "./presence.ts";
 import { SetRecords, type SetsOptions, type Snapshot } from "./sets.ts";
+import { type KnownView, sightingOf } from "./view.ts";
 
 const logger = getLogger(["rmq", "controller"]);
 
 const TICKS_PER_ROUND = 2;
+/** While every set is calm, the records are read this seldom. Every election begins with a loss, which ends that. */
+const CALM_READ_MS = 3000;
 
 export interface ControllerOptions extends SetsOptions, Naming {
   readonly notifier: Notifier;
@@ -48,6 +51,8 @@ export class Controller {
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
   #isDue = false;
+  /** Until this monotonic time, a round only keeps the lease and the report up to date. */
+  #calmUntilMs = 0;
   #hasFailed = false;
   #isStopped = false;
 
@@ -60,11 +65,15 @@ export class Controller {
       reachedMs: clock.monotonicMs(),
       sets: new Map(),
     };
-    this.#heartbeats = new Heartbeats(clock, () => this.#wake());
+    this.#heartbeats = new Heartbeats(clock, () => {
+      this.#calmUntilMs = 0;
+      this.#wake();
+    });
     this.#presence = new Presence(engine, clock, this.#heartbeats, address);
     this.#announcer = new Announcer(notifier);
     this.#preferred = new PreferredMasters(clock, options.preferredMasterDelayMs ?? 0);
     this.#sets = new SetRecords(options, this.#heartbeats, this.#presence, (view, record) => {
+      this.#calmUntilMs = 0;
       if (!this.#isStopped) this.#announcer.see({ ...view, record }, view.record);
     });
     this.handlers = controllerHandlers(
@@ -123,7 +132,11 @@ export class Controller {
 
   /** Publishing comes first, so the controller whose report completes a majority also sees it. */
   async #round(): Promise<void> {
+    const { clock } = this.#options;
     await this.#presence.publish();
+    if (clock.monotonicMs() < this.#calmUntilMs && this.#presence.isSettled) return;
+    // Set first, so that any change during the round takes it back.
+    this.#calmUntilMs = clock.monotonicMs() + CALM_READ_MS;
     const snapshot = await this.#sets.read();
     if (this.#isStopped) return;
     this.#presence.verify(snapshot.entries);
@@ -132,13 +145,14 @@ export class Controller {
     const failures = new Map<string, string>();
     const reviews = snapshot.brokerNames.map((name) =>
       this.#review(snapshot, name, sets).catch((error) => {
+        this.#calmUntilMs = 0;
         failures.set(name, messageOf(error));
         if (this.#failures.get(name) === messageOf(error) || this.#isStopped) return;
         logger.error("can't decide on {name}: {reason}", { name, reason: messageOf(error) });
       })
     );
     const controllers = [...new Set(snapshot.witnesses.map(({ address }) => address))].sort();
-    this.#status = { problem: undefined, controllers, reachedMs: this.#options.clock.monotonicMs(), sets };
+    this.#status = { problem: undefined, controllers, reachedMs: clock.monotonicMs(), sets };
     await Promise.all(reviews);
     this.#failures = failures;
   }
@@ -147,6 +161,8 @@ export class Controller {
     const view = snapshot.view(name);
     const { record } = view;
     const next = review(view) ?? this.#preferred.review(view);
+    const isChanging = next !== undefined || this.#preferred.isWaiting;
+    if (isChanging || record === undefined || !isCalm({ ...view, record })) this.#calmUntilMs = 0;
     if (hasMembers(record)) {
       sets.set(name, describe({ ...view, record }));
       this.#announcer.see({ ...view, record });
@@ -159,9 +175,18 @@ export class Controller {
 
   #fail(problem: string): void {
     if (this.#isStopped) return;
+    this.#calmUntilMs = 0;
     const wasLogged = this.#status.problem !== undefined && this.#hasFailed;
     if (!wasLogged) logger.error("no failover is possible: {problem}", { problem });
     this.#hasFailed = true;
     this.#status = { ...this.#status, problem };
   }
+}
+
+/** Whether the living members are all in sync and heard here, and no controller has lately lost one. */
+function isCalm(view: KnownView): boolean {
+  const { record: { phase, master, inSync }, sightings, isWarm } = view;
+  return isWarm && phase === "running" &&
+    sightings.every(({ id, losses }) => losses.length === 0 && inSync.includes(id)) &&
+    [master, ...inSync].every((id) => sightingOf(view, id)?.own?.isFresh);
 }

@@ -21,7 +21,7 @@ export interface Engine {
   swap(key: string, revision: string, value: string): Promise<boolean>;
   /** Returns a new lease. Leases can end early or late, so safety must not depend on them. */
   grant(ttlSeconds: number): Promise<string>;
-  /** Returns false if the lease has ended. Rejects if writes would be refused. */
+  /** Returns false if the lease has ended. While writes would be refused, it rejects within a few calls. */
   renew(lease: string): Promise<boolean>;
   /** Writes a key that is deleted when `lease` ends. */
   put(key: string, value: string, lease: string): Promise<void>;

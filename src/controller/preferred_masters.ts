@@ -22,6 +22,11 @@ export class PreferredMasters {
     this.#delayMs = delayMs;
   }
 
+  /** Whether an election is going to be due. */
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
   /** The election that is due, if any. Call it for every set in every round. */
   review(view: View): SetRecord | undefined {
     const { brokerName, record } = view;

@@ -12,7 +12,7 @@ const SETS = "sets/";
 /** Apache's brokers look for controllers every 3 s. */
 const WARM_UP_MS = 10_000;
 const MAX_ATTEMPTS = 10;
-/** Bounds what every controller reads twice a second. */
+/** Bounds what every controller reads up to twice a second. */
 export const MAX_SETS = 1024;
 
 export interface SetsOptions {

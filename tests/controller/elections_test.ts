@@ -229,6 +229,23 @@ describe("no election follows from", () => {
   }
 });
 
+test("calm sets are seldom read, and a master's death ends the calm at once", async () => {
+  const group = await Group.running();
+  let readCount = 0;
+  group.fate = (_, operation) => {
+    if (operation === "read") readCount++;
+    return {};
+  };
+  await group.pass(30_000);
+  assert.ok(readCount <= 3 * 11, `${readCount} reads`);
+  group.brokers[0].kill();
+  await group.pass(0);
+  assert.deepEqual(group.state, [2, 2, [2]]);
+  readCount = 0;
+  await group.pass(5000);
+  assert.ok(readCount >= 3 * 10, `${readCount} reads`);
+});
+
 test("a controller does not take its own stall for the silence of brokers", async () => {
   const group = await Group.running();
   group.clock.holdUp(20_000);

@@ -210,6 +210,12 @@ etcdTest(
       await refused(() => engine.renew(lease), /database space exceeded.*etcdctl alarm disarm/);
       await alarm("DEACTIVATE");
       assert.equal(await patiently(() => engine.renew(lease)), true);
+      await alarm("ACTIVATE");
+      const renewTenTimes = async () => {
+        for (let count = 0; count < 10; count++) await engine.renew(lease);
+      };
+      await refused(renewTenTimes, /database space exceeded/);
+      await assert.rejects(engine.renew(lease));
       assert.equal((await header()).revision, revision);
     }),
 );

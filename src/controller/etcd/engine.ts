@@ -7,10 +7,14 @@ import type { EtcdBody } from "./gateway.ts";
 const encode = (text: string) => Buffer.from(text).toString("base64");
 const decode = (base64 = "") => Buffer.from(base64, "base64").toString();
 
+/** A write makes every member of etcd sync its disk, so few renewals try one. */
+const RENEWALS_PER_PROBE = 10;
+
 /** The keys of one controller group in etcd, under `/rmq/<group>/`. All reads are linearizable. */
 export class EtcdEngine implements Engine {
   readonly #etcd: Pick<EtcdCluster, "call">;
   readonly #prefix: string;
+  #renewalsUntilProbe = 0;
 
   constructor(etcd: Pick<EtcdCluster, "call">, group: string) {
     this.#etcd = etcd;
@@ -45,8 +49,9 @@ export class EtcdEngine implements Engine {
   async renew(lease: string): Promise<boolean> {
     const [{ body }] = await Promise.all([
       this.#etcd.call("lease/keepalive", { ID: lease }),
-      this.#tryWrite(),
+      this.#renewalsUntilProbe > 0 ? undefined : this.#tryWrite(),
     ]);
+    this.#renewalsUntilProbe = (this.#renewalsUntilProbe || RENEWALS_PER_PROBE) - 1;
     return Number(body.TTL) > 0;
   }
 

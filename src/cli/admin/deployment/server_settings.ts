@@ -267,6 +267,8 @@ function etcdSettings(site: Site, host: string) {
     "initial-cluster-token": `rmq-${name}`,
     "enable-grpc-gateway": true,
     "pre-vote": true,
+    // Wake-ups are what an idle etcd costs. This is the most that its default election timeout of 1 s allows.
+    "heartbeat-interval": 200,
     "auto-compaction-mode": "periodic",
     "auto-compaction-retention": "24h",
     "logger": "zap",
