@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { isWorthATry } from "../../base/loop/backoff.ts";
-import { hexDigit, isText } from "../../base/text/ascii.ts";
+import { hexDigit, isText, naturalIn } from "../../base/text/ascii.ts";
 import { type DescribedProperties, Property } from "./properties.ts";
 import { isOrdinary, PropertyPattern } from "./property_pattern.ts";
 import { MAX_PROPERTIES_BYTES } from "./record.ts";
@@ -29,8 +29,9 @@ const KEYS = 2;
 const TAGS = 3;
 const WAIT = 4;
 const SHARDING_KEY = 5;
+const TTL = 6;
 /** Anything else that a broker reads or writes. */
-const SPECIAL = 6;
+const SPECIAL = 7;
 
 const MEANINGS: readonly (readonly [name: string, meaning: number])[] = [
   [Property.UNIQ_KEY, UNIQUE_KEY],
@@ -79,11 +80,21 @@ export class PropertyScan {
   /** WAIT is absent or true, so the producer waits for the flush. */
   mayWait = true;
   hasShardingKey = false;
+  /** Like the ranges above, but only after `readJson`. */
+  shardingKeyStart = 0;
+  shardingKeyEnd = 0;
+  shardingKeySource = -1;
+  /** With `readsTtl`, the time to live, or 0. It is left out of `bytes`. */
+  ttlMs = 0;
+  /** The properties that mean nothing to a broker. Only their names may occur twice. */
+  otherCount = 0;
   /** The buffer that the ranges refer to. */
   #text: Buffer;
   #seen = 0;
   /** The offset of WAIT's value; 0 if absent. */
   #waitStart = 0;
+  /** The offset of the time to live's name; -1 if it is absent or has been left out. */
+  #ttlStart = -1;
   readonly #layouts: (Layout | undefined)[] = new Array(PATTERNS).fill(undefined);
   /** Consecutive cache misses per slot. */
   readonly #missCounts = new Uint32Array(PATTERNS);
@@ -93,11 +104,12 @@ export class PropertyScan {
   /**
    * @param spareBytes space for `append`
    * @param special names that make the scan fail; by default all others that a broker reads or writes
+   * @param readsTtl only for callers of `readJson`; see `ttlMs`
    */
-  constructor(spareBytes: number, special = SPECIAL_PROPERTIES) {
+  constructor(spareBytes: number, special = SPECIAL_PROPERTIES, { readsTtl = false } = {}) {
     this.bytes = Buffer.alloc(MAX_PROPERTIES_BYTES + spareBytes + 1);
     this.#text = this.bytes;
-    this.#known = knownProperties(special);
+    this.#known = knownProperties(special, readsTtl);
   }
 
   /**
@@ -137,6 +149,7 @@ export class PropertyScan {
         isEscaped = false;
       } else if (byte === ITEM_END) {
         if (!this.#item(nameStart, nameEnd, to - 1, isEscaped ? -1 : valueSource)) return false;
+        to = this.#withoutTtl(to);
         nameStart = to;
         nameEnd = -1;
       }
@@ -259,6 +272,18 @@ export class PropertyScan {
     this.tagsSource = -1;
     this.mayWait = true;
     this.hasShardingKey = false;
+    this.shardingKeySource = -1;
+    this.ttlMs = 0;
+    this.#ttlStart = -1;
+    this.otherCount = 0;
+  }
+
+  /** @param end of the item that was just copied @returns where the next one goes */
+  #withoutTtl(end: number): number {
+    if (this.#ttlStart < 0) return end;
+    const start = this.#ttlStart;
+    this.#ttlStart = -1;
+    return start;
   }
 
   /** The last item may lack its terminator. */
@@ -267,7 +292,7 @@ export class PropertyScan {
       if (!this.#item(nameStart, nameEnd, to, valueSource)) return false;
       this.bytes[to++] = ITEM_END;
     }
-    this.length = to;
+    this.length = this.#withoutTtl(to);
     return true;
   }
 
@@ -276,7 +301,10 @@ export class PropertyScan {
     // Java drops items with an empty name or value.
     if (nameEnd <= nameStart || valueStart >= valueEnd) return false;
     const meaning = this.#meaningOf(nameStart, nameEnd);
-    if (meaning === OTHER) return true;
+    if (meaning === OTHER) {
+      this.otherCount++;
+      return true;
+    }
     const bit = 1 << meaning;
     if (meaning === SPECIAL || (this.#seen & bit) !== 0) return false;
     this.#seen |= bit;
@@ -298,8 +326,15 @@ export class PropertyScan {
         return true;
       case WAIT:
         return this.#wait(valueStart, valueEnd);
+      case TTL:
+        this.#ttlStart = nameStart;
+        this.ttlMs = naturalIn(this.#text, valueStart, valueEnd);
+        return this.ttlMs > 0;
       default:
         this.hasShardingKey = true;
+        this.shardingKeyStart = valueStart;
+        this.shardingKeyEnd = valueEnd;
+        this.shardingKeySource = valueSource;
         return true;
     }
   }
@@ -339,9 +374,10 @@ interface KnownProperty {
   readonly meaning: number;
 }
 
-function knownProperties(special: readonly string[]): KnownProperty[][] {
+function knownProperties(special: readonly string[], readsTtl: boolean): KnownProperty[][] {
   const meanings = new Map(special.map((name) => [name, SPECIAL]));
   for (const [name, meaning] of MEANINGS) meanings.set(name, meaning);
+  if (readsTtl) meanings.set(Property.TTL_MS, TTL);
   const byLength: KnownProperty[][] = [];
   for (const [name, meaning] of meanings) {
     byLength[name.length] ??= [];

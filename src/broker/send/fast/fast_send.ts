@@ -5,12 +5,15 @@
  * `fast_send_test.ts` checks that both paths store and respond alike.
  */
 import type { Fields } from "../../../protocol/header.ts";
-import { PropertyScan } from "../../../protocol/message/property_scan.ts";
+import { encodeProperties, parseProperties } from "../../../protocol/message/properties.ts";
+import { PropertyScan, SPECIAL_PROPERTIES } from "../../../protocol/message/property_scan.ts";
+import { SysFlag } from "../../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { ByteWriter } from "../../../remoting/byte_writer.ts";
 import { type FastPath, type FastRequest, scanHeader } from "../../../remoting/fast_path.ts";
 import type { Appended } from "../../../store/types.ts";
 import type { AnswerTemplate } from "./answer_template.ts";
+import { BLANK_EXPIRY, writeExpiry } from "./fast_expiry.ts";
 import { SendField } from "./fast_header.ts";
 import { type FastPuts, PendingPut, STAMP_BYTES } from "./fast_put.ts";
 import { RecentSends, type SendDetails } from "./recent_sends.ts";
@@ -18,10 +21,12 @@ import { RecentSends, type SendDetails } from "./recent_sends.ts";
 export class FastSends implements FastPath {
   readonly requestCode = RequestCode.SEND_MESSAGE_V2;
   readonly #puts: FastPuts;
-  readonly #properties = new PropertyScan(STAMP_BYTES);
+  readonly #properties = new PropertyScan(STAMP_BYTES + BLANK_EXPIRY.length, SPECIAL_PROPERTIES, {
+    readsTtl: true,
+  });
   readonly #recent = new RecentSends();
   /** Reused for every send. */
-  readonly #details: SendDetails = { opaque: 0, keyStart: 0, mayWait: true, kind: "normal" };
+  readonly #details: SendDetails = { opaque: 0, keyStart: 0, mayWait: true, kind: "normal", ttlMs: 0 };
   #answer: AnswerTemplate | undefined;
   #hadQuotas = false;
 
@@ -45,6 +50,7 @@ export class FastSends implements FastPath {
     } else if (!this.#read(request)) {
       return false;
     }
+    if (details.ttlMs > 0 && !writeExpiry(message, puts.options.clock.nowMs() + details.ttlMs)) return false;
     const meter = puts.meterOf(request);
     const waitMs = meter?.waitMs ?? 0;
     if (puts.rejects(request, details.opaque, meter, waitMs)) return true;
@@ -76,16 +82,29 @@ export class FastSends implements FastPath {
     if (!properties.readJson(header.bytes, header.start(PROPERTIES), header.end(PROPERTIES))) return false;
     // The ordinary path generates a missing unique key.
     if (properties.uniqueKeySource < 0) return false;
+    const { ttlMs } = properties;
+    // The ordinary path encodes the properties of a message that expires again, which drops repeated names.
+    if (ttlMs > 0 && properties.otherCount > 1 && repeatsName(properties)) return false;
     properties.append(puts.stamp);
+    if (ttlMs > 0) {
+      properties.append(BLANK_EXPIRY);
+      message.sysFlag |= SysFlag.EXPIRES;
+    }
     properties.describe(message);
     const details = this.#details;
     details.opaque = header.opaque;
     details.keyStart = properties.uniqueKeySource;
     details.mayWait = properties.mayWait;
     details.kind = properties.hasShardingKey ? "fifo" : "normal";
+    details.ttlMs = ttlMs;
     this.#recent.remember(request, header, properties, message, details);
     return true;
   }
+}
+
+function repeatsName({ bytes, length }: PropertyScan): boolean {
+  const text = bytes.toString("latin1", 0, length);
+  return encodeProperties(parseProperties(text)).length !== length;
 }
 
 class PendingSend extends PendingPut {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags, opaque
- * and signature, so a comparison with the previous header replaces parsing.
+ * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags, message
+ * group, opaque and signature, so a comparison with the previous header replaces parsing.
  * `fast_send_test.ts` and `tests/fuzz/sends_test.ts` check that both give the same result.
  */
 import { Buffer } from "node:buffer";
@@ -26,6 +26,8 @@ export interface SendDetails {
   keyStart: number;
   mayWait: boolean;
   kind: MessageKind;
+  /** 0 without a time to live. */
+  ttlMs: number;
 }
 
 export class RecentSends {
@@ -75,13 +77,13 @@ class RecentSend {
   readonly #opaque: ValueRange;
   readonly #key: ValueRange;
   readonly #signature: ValueRange;
-  /** The keys and the tags. */
+  /** The keys, the tags and the message group. */
   readonly #others: CopiedValue[] = [];
   readonly #knownTopic: EncodedMessage["knownTopic"];
   readonly #topic: Uint8Array;
   readonly #sysFlag: number;
   readonly #flag: number;
-  /** The last message's properties. Unique key, keys and tags are overwritten in place. */
+  /** The last message's properties. The values that differ are overwritten in place. */
   readonly #properties: Buffer;
   readonly #keyStart: number;
   readonly #tagsStart: number;
@@ -90,6 +92,7 @@ class RecentSend {
   readonly #keysEnd: number;
   readonly #mayWait: boolean;
   readonly #kind: MessageKind;
+  readonly #ttlMs: number;
 
   constructor(
     { bytes, headerStart, headerEnd }: FastRequest,
@@ -105,13 +108,13 @@ class RecentSend {
     this.#opaque = place(header.opaqueEnd - String(details.opaque).length, header.opaqueEnd);
     const keyBytes = properties.uniqueKeyEnd - properties.uniqueKeyStart;
     this.#key = place(details.keyStart, details.keyStart + keyBytes);
-    const { keysSource, keysStart, keysEnd, tagsSource, tagsStart, tagsEnd } = properties;
-    if (keysSource >= 0) {
-      this.#others.push({ ...place(keysSource, keysSource + keysEnd - keysStart), to: keysStart });
-    }
-    if (tagsSource >= 0) {
-      this.#others.push({ ...place(tagsSource, tagsSource + tagsEnd - tagsStart), to: tagsStart });
-    }
+    const copy = (source: number, start: number, end: number) => {
+      if (source >= 0) this.#others.push({ ...place(source, source + end - start), to: start });
+    };
+    const { keysStart, keysEnd, tagsStart, tagsEnd } = properties;
+    copy(properties.keysSource, keysStart, keysEnd);
+    copy(properties.tagsSource, tagsStart, tagsEnd);
+    copy(properties.shardingKeySource, properties.shardingKeyStart, properties.shardingKeyEnd);
     this.#signature = header.has(LongField.SIGNATURE) ? field(LongField.SIGNATURE) : { start: 0, end: 0 };
     const values = [this.#signature, this.#queueId, this.#born, this.#opaque, this.#key, ...this.#others];
     this.#pattern = new HeaderPattern(bytes.subarray(headerStart, headerEnd), values);
@@ -127,6 +130,7 @@ class RecentSend {
     this.#keysEnd = keysEnd;
     this.#mayWait = details.mayWait;
     this.#kind = details.kind;
+    this.#ttlMs = details.ttlMs;
   }
 
   read(request: FastRequest, message: EncodedMessage, details: SendDetails): boolean {
@@ -168,6 +172,7 @@ class RecentSend {
     details.keyStart = keyStart;
     details.mayWait = this.#mayWait;
     details.kind = this.#kind;
+    details.ttlMs = this.#ttlMs;
     return true;
   }
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { afterEach, describe, test } from "node:test";
 import { encodeBatch } from "../../../../src/protocol/batch_body.ts";
 import { encodeProperties } from "../../../../src/protocol/message/properties.ts";
+import { PropertyScan } from "../../../../src/protocol/message/property_scan.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { BrokerParts, type BrokerPartsOptions } from "../../../harness/broker_parts.ts";
@@ -77,6 +78,11 @@ describe("takes the fast path, with the result of the ordinary path:", () => {
     ],
     ["one key", stock({ properties: { KEYS: KEY } })],
     ["of an order", stock({ properties: { __SHARDINGKEY: "17" } })],
+    ["with a time to live", stock({ properties: { TTL_MS: "60000" } })],
+    [
+      "with a time to live before other properties",
+      stock({ properties: { a: "1", TTL_MS: "007", KEYS: KEY, b: "2", TAGS: "t", __SHARDINGKEY: "g" } }),
+    ],
     ["that doesn't wait", stock({ properties: { WAIT: "false" } })],
     [
       "with numbers of its own",
@@ -114,6 +120,37 @@ describe("takes the fast path, with the result of the ordinary path:", () => {
         assert.equal(store.queryByKey("T", key, 100, 0, Infinity).records.length, 1, key);
       }
     }
+  });
+
+  test("messages that differ in expiry and message group from the one before, without parsing", async () => {
+    const both = await pair();
+    const { readJson } = PropertyScan.prototype;
+    let parsedCount = 0;
+    PropertyScan.prototype.readJson = function (...given) {
+      parsedCount++;
+      return readJson.apply(this, given);
+    };
+    try {
+      for (let index = 0; index < 5; index++) {
+        assert.ok(await same(both, stock({ properties: { TTL_MS: "60000", __SHARDINGKEY: `g${index}` } })));
+        for (const { clock } of [both.short, both.long]) clock.advance(1237);
+      }
+    } finally {
+      PropertyScan.prototype.readJson = readJson;
+    }
+    assert.equal(parsedCount, 1);
+  });
+
+  test("or leaves it, for a time to live of an unusual form", async () => {
+    const both = await pair();
+    for (const TTL_MS of ["0", "-5", "1.5", "1e3", "soon", "9".repeat(13), "9".repeat(30)]) {
+      assert.equal(await same(both, stock({ properties: { TTL_MS } })), false, TTL_MS);
+    }
+    const sendText = (text: string) =>
+      same(both, stock({ header: { properties: `UNIQ_KEY\x01${KEY}\x02${text}` } }));
+    assert.equal(await sendText("TTL_MS\x015"), true);
+    assert.equal(await sendText("a\x011\x02TTL_MS\x015\x02a\x012\x02"), false);
+    assert.equal(await sendText("TTL_MS\x015\x02TTL_MS\x016\x02"), false);
   });
 
   test("with a checksum over the whole record", async () => {

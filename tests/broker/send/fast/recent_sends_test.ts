@@ -79,13 +79,13 @@ function remembered(said: Said): RecentSends {
   properties.describe(message);
   const details = { opaque: header.opaque, keyStart: properties.uniqueKeySource, mayWait: true } as const;
   const sends = new RecentSends();
-  sends.remember(first, header, properties, message, { ...details, kind: "normal" });
+  sends.remember(first, header, properties, message, { ...details, kind: "normal", ttlMs: 0 });
   return sends;
 }
 
 function read(sends: RecentSends, next: FastRequest) {
   const message = blank();
-  const details: SendDetails = { opaque: -1, keyStart: -1, mayWait: false, kind: "fifo" };
+  const details: SendDetails = { opaque: -1, keyStart: -1, mayWait: false, kind: "fifo", ttlMs: 0 };
   return sends.read(next, message, details) ? { message, details } : undefined;
 }
 
