@@ -23,7 +23,8 @@ const TABLES = { topics: 1, groups: 1, topicsPerGroup: 1 };
 const [TOPIC, GROUP] = [topicAt(0), groupAt(0)];
 const LARGE_INDEX = ["maxHashSlotNum=50000", "maxIndexNum=2000000", "mappedFileSizeConsumeQueue=200000"];
 const LISTED = 10;
-const MAX_SETTLE_SECONDS = 600;
+const STEP_MS = 250;
+const MAX_STILL_MS = 3_600_000;
 const idAt = (index: number) => `ID${String(index).padStart(30, "0")}`;
 
 function send(peer: AdminPeer, sending: Sending) {
@@ -40,9 +41,14 @@ async function sendMany(peer: AdminPeer, count: number, at: (index: number) => S
 
 /** Lets time pass until a figure of the broker's runtime table is as wanted. */
 async function settle(site: Site, peer: AdminPeer, name: string, isDone: (value: number) => boolean) {
-  for (let seconds = 0; !isDone(Number((await runtimeInfo(peer)).get(name))); seconds += 0.05) {
-    assert.ok(seconds < MAX_SETTLE_SECONDS, `${name} does not get there`);
-    site.clock.advance(50);
+  let [last, stillMs] = [NaN, 0];
+  for (;;) {
+    const value = Number((await runtimeInfo(peer)).get(name));
+    if (isDone(value)) return;
+    stillMs = value === last ? stillMs + STEP_MS : 0;
+    last = value;
+    assert.ok(stillMs < MAX_STILL_MS, `${name} stays at ${value}`);
+    site.clock.advance(STEP_MS);
     await setTimeout(1);
   }
 }
