@@ -81,16 +81,18 @@ export async function cutOver(
     if (refusals.size > 0) throw new Error(`${[...refusals].join("; ")}. Mirror with other --topics.`);
     report(`stopping sends at ${from.name}; if this command fails from here on, repeat it`);
     const ends = await each((copy) => stopSource(copy, waitMs));
-    const drained = await each((copy) => copy.drain());
+    await each((copy) => copy.drain());
     const released = await each((copy) => copy.api.cutOver(true));
     const opened = await openTarget(from.name, to, released);
-    const after = await each((copy) => copy.round(0));
+    // The source goes on delivering its delayed messages, which the target drops. So only the target can tell.
+    const copiedEnd = await copiedEndOf(from.name, to);
+    await each((copy) => copy.drain());
     const counts = ends.map(({ openCount }) => openCount);
     return {
       ...opened,
       busyGroups: [...new Set(ends.flatMap(({ busyGroups }) => busyGroups))].sort(),
       openTransactionCount: counts.includes(undefined) ? undefined : sum(counts as number[]),
-      hasLateMessages: after.some((survey, at) => messageCountOf(survey) > messageCountOf(drained[at])),
+      hasLateMessages: await copiedEndOf(from.name, to) > copiedEnd,
     };
   } finally {
     await each((copy) => copy.leave());
@@ -166,8 +168,10 @@ async function openTarget(source: string, to: Site, released: readonly Released[
   };
 }
 
-function messageCountOf({ queues }: Survey): number {
-  return sum(queues.filter(({ topic }) => isUserTopic(topic)).map(({ end }) => end));
+/** Grows with every message that is copied to an application's topic. */
+async function copiedEndOf(source: string, to: Site): Promise<number> {
+  const streams = (await linksToCutOver(source, to)).flatMap(({ link }) => link.streams);
+  return sum(streams.filter(({ topic }) => isUserTopic(topic)).map(({ targetNext }) => targetNext));
 }
 
 function sum(counts: readonly number[]): number {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Creates topics and groups on the target, and opens and closes topics for producers. All by ordinary admin calls. */
+import { setTimeout } from "node:timers/promises";
 import { attributeChanges } from "../admin/config_change.ts";
 import { type Attribute, GROUP_ATTRIBUTES, TOPIC_ATTRIBUTES } from "../protocol/attributes.ts";
 import { isClosedByMirror, MIRROR_CLOSED } from "../protocol/bodies/mirror.ts";
@@ -9,6 +10,8 @@ import { isRetryTopic } from "../protocol/message/retry_topic.ts";
 import type { AdminPeer } from "../requests/ask.ts";
 import { groupConfigs, putGroup } from "../requests/groups.ts";
 import { putTopic, topicConfigOf } from "../requests/topics.ts";
+
+const POLL_MS = 50;
 
 /**
  * Gives the target's topic the source's attributes, and at least `queueCount` queues. Until the cutover it takes no
@@ -52,6 +55,7 @@ export async function closeTopic(master: AdminPeer, topic: string, knowsMirrors:
   if (config === undefined) return;
   const attributes = attributeChanges(knowsMirrors ? [[MIRROR_CLOSED, "true"]] : []);
   await putTopic(master, { ...config, perm: config.perm & ~Perm.WRITE }, attributes);
+  if (knowsMirrors) await untilClosedIs(true, master, topic);
 }
 
 export async function openTopic(master: AdminPeer, topic: string): Promise<void> {
@@ -59,6 +63,20 @@ export async function openTopic(master: AdminPeer, topic: string): Promise<void>
   if (config === undefined) return;
   const attributes = attributeChanges([], isClosedByMirror(config) ? [MIRROR_CLOSED] : []);
   await putTopic(master, { ...config, perm: config.perm | Perm.WRITE }, attributes);
+  await untilClosedIs(false, master, topic);
+}
+
+/** In a cluster with a catalog, a master gets attributes from the catalog's home. */
+async function untilClosedIs(isClosed: boolean, master: AdminPeer, topic: string): Promise<void> {
+  for (
+    const endMs = performance.now() + master.timeoutMs;
+    performance.now() < endMs;
+    await setTimeout(POLL_MS)
+  ) {
+    const config = await topicConfigOf(master, topic);
+    if (config === undefined || isClosedByMirror(config) === isClosed) return;
+  }
+  throw new Error(`${master.address} has not applied the change of ${topic}; repeat the command`);
 }
 
 /** Other versions of Apache have attributes and values that mean nothing here. */

@@ -12,6 +12,8 @@ import { eventually, until } from "../harness/until.ts";
 import { numbered, readQueue, readTopic, type TestSite, twoSites } from "./sites.ts";
 
 const BACK = { from: "west", to: "east" };
+/** A catalog needs it. */
+const INNER = 'innerClientAuthenticationCredentials={"accessKey":"inner","secretKey":"inner-password"}';
 const HOUR_MS = 3_600_000;
 
 /** The ids of the messages that wait in a site's timers. */
@@ -20,7 +22,11 @@ async function timersOf(site: TestSite): Promise<string[]> {
 }
 
 test("groups follow, unless they consume on the target", async () => {
-  await using sites = await twoSites({ eastSets: ["east-a", "east-b"] });
+  await using sites = await twoSites({
+    eastSets: ["east-a", "east-b"],
+    eastPairs: ["catalogSet=east-a", INNER],
+    westPairs: ["catalogSet=west-a", INNER],
+  });
   const { east, west, mirrors } = sites;
   // An expired message is not copied, so the offsets differ.
   await east.send("orders", ["expired"], { properties: { TTL_MS: "1" } });
@@ -46,7 +52,7 @@ test("groups follow, unless they consume on the target", async () => {
   assert.deepEqual([movedGroups, ownGroups], [["billing"], ["early"]]);
   assert.deepEqual((await west.bodies("orders", "billing")).sort(), ["b2", "last"]);
   assert.deepEqual((await west.bodies("orders", "early")).filter((body) => body < "b"), ["a8", "a9"]);
-  await assert.rejects(east.send("orders", ["too late"]));
+  for (const set of [0, 1]) await assert.rejects(east.send("orders", ["too late"], { set }), /is mirrored/);
   await west.send("orders", ["at west"]);
 });
 
