@@ -101,12 +101,15 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   });
   const ports = new MemberPorts(options.listen ?? RemotingServer.listen, relay);
   const startedMs = clock.nowMs();
+  /** A master that hands over at SIGTERM must still open as a slave, in order to forward. */
+  const left = new AbortController();
   const open = async (opening: RoleOpening): Promise<OpenedBroker> => {
     let setRole: SetRole | undefined;
     let isChangingRole = false;
     const inRole = settingsInRole(options.settings, opening, current?.broker.port);
     const broker = await startBroker({
       ...options,
+      stopping: current !== undefined && inRole().shutdownForwardMs > 0 ? left.signal : stopping,
       listen: (server: RemotingServerOptions) => ports.listen(server, () => isChangingRole),
       servers: quicklyClosingServers(options, clock, () => isChangingRole, paused),
       acceptCounts,
@@ -188,7 +191,9 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   };
   let stopped: Promise<void> | undefined;
   const stop = () => {
-    stopped ??= leave().then(() => current!.setRole.handOver()).then(() => member.stop()).finally(
+    stopped ??= leave().then(() => left.abort()).then(() => current!.setRole.handOver()).then(() =>
+      member.stop()
+    ).finally(
       async () => {
         await Promise.all([ports, ...paused].map((server) => server.close()));
         relayClient.close();

@@ -33,11 +33,14 @@ test(
   "a stopping master hands over, and forwards sends for shutdownForwardTime while it has a successor",
   { timeout: TIMEOUT_MS },
   withSet({}, async ({ members: [one, two], ...steps }) => {
+    const sigterm = new AbortController();
+    one.options = { stopping: sigterm.signal };
     await one.start("shutdownForwardTime=3600000");
     await steps.settled(1, [1]);
     await two.start();
     await steps.settled(1, [1, 2]);
     await steps.send(one, "before");
+    sigterm.abort();
     const stopping = one.member.stop();
     await steps.settled(2, [1, 2]);
     assert.equal((await steps.send(one, "with an old route")).code, 0);
