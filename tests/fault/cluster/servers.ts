@@ -20,6 +20,7 @@ import type { World } from "./world.ts";
 export const LOG_FILE_BYTES = 32_768;
 export const LOG_RETENTION_HOURS = 24;
 export const ROOT = { accessKey: "root", secretKey: "simulated-secret" };
+export const CATALOG_KEY = "catalogSet=broker-a";
 const CONTROLLER_PORT = 9878;
 
 /** Tiny files, and short times where the defaults would only make a run longer. */
@@ -166,7 +167,12 @@ export class Servers {
   start(): void {
     const world = this.#world;
     // A name server on any free port keeps no file.
-    const settings = nameServerSettingsOf("/nowhere", "tls.server.mode=disabled");
+    const ofCatalog = [CATALOG_KEY, `innerClientAuthenticationCredentials=${JSON.stringify(ROOT)}`];
+    const settings = nameServerSettingsOf(
+      "/nowhere",
+      "tls.server.mode=disabled",
+      ...world.has("catalog") ? ofCatalog : [],
+    );
     this.others.push(new Machine(world, "namesrv", (clock) => startNameServer(settings, { clock })));
     if (world.has("controlled sets")) {
       const etcd = new MemoryEngine(world.spawn("etcd", () => {}));

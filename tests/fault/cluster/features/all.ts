@@ -3,6 +3,7 @@ import type { Feature } from "../feature.ts";
 import { accessControl, revocations } from "./access.ts";
 import { backups } from "./backups.ts";
 import { blame } from "./blame.ts";
+import { catalog } from "./catalog.ts";
 import { work } from "./work.ts";
 import { daysAway } from "./days_away.ts";
 import { MQTT } from "./mqtt.ts";
@@ -26,6 +27,7 @@ export const FEATURES: readonly Feature[] = [
   daysAway,
   ...OPERATIONS,
   backups,
+  catalog,
   ...TOOLS,
   work,
 ];
