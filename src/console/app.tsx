@@ -159,9 +159,14 @@ function hideSecret(this: { key?: string }, name: string, value: unknown): unkno
   return typeof value === "string" ? masked(name === "value" ? this.key ?? name : name, value) : value;
 }
 
+const ERROR_TITLES: Readonly<Record<number, readonly [string, string]>> = {
+  403: ["Not allowed", "不允许访问"],
+  404: ["Not found", "未找到"],
+};
+
 function errorPage({ req, var: { view } }: RequestContext, error: unknown): Response {
   const status = error instanceof Refusal ? error.status : 502;
-  const title = status === 404 ? view.t("Not found", "未找到") : view.t("The request failed", "请求失败");
+  const title = view.t(...ERROR_TITLES[status] ?? ["The request failed", "请求失败"]);
   const content = (
     <div class="part">
       <Title text={title} />

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * MQTT has no consumer groups. For the tools, the group `MQTT_name` stands for the session with that client id, and
- * for the shared subscriptions `$share/name/…`. It exists in the group table only once it has been paused.
+ * for the shared subscriptions `$share/name/…`. It exists in the group table only once it is paused or given a setting.
  */
 const PREFIX = "MQTT_";
 

@@ -11,7 +11,7 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { answerTo } from "../../src/requests/ask.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
-import { ROOT, type Scene, startScene, Visitor, WITH_USERS } from "../console/scene.ts";
+import { linkOf, ROOT, type Scene, startScene, Visitor, WITH_USERS } from "../console/scene.ts";
 import { logged } from "../harness/logged.ts";
 import { teardown } from "../harness/teardown.ts";
 import { eventually } from "../harness/until.ts";
@@ -222,7 +222,10 @@ teamTest("the console shows a team its own pages", async () => {
   await shop.ok("group", "update", "billing", "--silence", "1h");
   await eventually(async () => !(await visitor.get("/groups/billing")).html.includes("notice bad"));
   await visitor.sees("/groups/hr-payroll", /You lack the right Get on hr-payroll/);
-  await visitor.sees("/brokers", /needs the right Get on the cluster/);
+  for (const path of ["/brokers", "/users"]) {
+    await visitor.sees(path, /Not allowed This page needs the right Get on the cluster/);
+  }
+  await visitor.sees(linkOf(await visitor.get("/"), "Your rights")!, /Topic:orders\*/);
   await visitor.change("/groups/billing/pause", {});
   await scene.visitor.logIn(ROOT);
   await scene.visitor.sees("/changes", /Pause.*billing.*shop/);
@@ -289,6 +292,7 @@ teamTest("a team runs every command on its own topics and groups", async () => {
     "group pause billing",
     "group resume billing",
     "message send orders hello",
+    "message send orders2 later --delay 2h",
     "message find orders k",
     "message at orders 0 0",
     `message get ${messageId}`,

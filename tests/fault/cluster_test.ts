@@ -48,6 +48,12 @@ const FORMER_FAILURES = {
   "a master that was frozen publishes no stale will": ["two sets,mqtt,wills,freezes", 4],
 } as const;
 
+test("MQTT holds through restarts, freezes, partitions and elections", { timeout }, async () => {
+  const features = "two sets,controlled sets,mqtt,impatient masters,kept session,kept share,clean share," +
+    "retained messages,wills,restarts,freezes,partitions,elections";
+  await passing({ features, seed: 1 + 2 * RUNTIME_HALF, count: 2 });
+});
+
 /** Each runtime takes half of the cases. */
 function halfOf<T>(cases: Record<string, T>): [string, T][] {
   return Object.entries(cases).filter((_, index) => index % 2 === RUNTIME_HALF);

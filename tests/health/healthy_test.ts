@@ -10,7 +10,7 @@ import { observeGroups } from "../../src/console/observe/groups.ts";
 import { Client as AmqpClient } from "../amqp/world.ts";
 import { testUnless } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
-import { Client as MqttClient } from "../mqtt/client.ts";
+import { Client as MqttClient, KEPT } from "../mqtt/client.ts";
 import { assertAlert, promtoolMissing, scrape } from "./alerts.ts";
 import { doctor, problems, visitConsole } from "./catalogue.ts";
 import { Site } from "./site.ts";
@@ -108,6 +108,22 @@ test("a group that has just lost its consumers, or is paused, is a warning", () 
       await site.rmq.ok("top", "-i", "10ms"),
       /\n\nwarning: group billing: has 2 messages waiting and is paused\n$/,
     );
+  }));
+
+test("an MQTT session can state its delay, as doctor advises", () =>
+  Site.with(async (site) => {
+    const broker = await site.broker("broker-a", "groupStallTime=1", "mqttPort=0");
+    await site.topic("sensors");
+    const client = await MqttClient.to(broker.running!.protocols.get("mqtt")!.address).connect("lamp", KEPT);
+    site.defer(() => client.socket.destroy());
+    client.acknowledges = false;
+    await client.subscribe("sensors/#");
+    await site.send("sensors", 2);
+    const [{ advice }] = await problems(site, "groupStalled");
+    assert.match(advice!, /`rmq group update MQTT_lamp --max-delay 1h`/);
+    await site.rmq.ok("group", "update", "MQTT_lamp", "--max-delay", "1h");
+    await problems(site);
+    assert.match(await site.rmq.fails("group", "update", "MQTT_none", "--max-delay", "1h"), /does not exist/);
   }));
 
 test("a paused MQTT session is a warning, and an offline one only when its messages are about to expire", () =>

@@ -7,13 +7,9 @@ import { setTimeout } from "node:timers/promises";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { ConsumerOptions } from "../../src/client/consumer.ts";
 import { decodeBrokerHealth } from "../../src/protocol/bodies/broker_health.ts";
-import { encodeJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import type { OutgoingRequest } from "../../src/remoting/command.ts";
-import { Dispatch } from "../../src/remoting/dispatch.ts";
-import { LATER } from "../../src/remoting/request.ts";
-import { newProxyId, producerHeartbeat } from "../../src/requests/heartbeats.ts";
 import { allow, CLOSED, send, signed, withBroker } from "../access/closed_broker.ts";
 import { message } from "../grpc/client.ts";
 import { testUnless } from "../harness/skips.ts";
@@ -21,6 +17,7 @@ import { eventually } from "../harness/until.ts";
 import { freePort } from "../interop/ports.ts";
 import { assertAlert, promtoolMissing, scrape } from "./alerts.ts";
 import { doctor, fault, problems, visitConsole } from "./catalogue.ts";
+import { freezingProxy } from "./freezing_proxy.ts";
 import { Site, type SiteBroker } from "./site.ts";
 
 const HOUR_MS = 3_600_000;
@@ -179,20 +176,9 @@ fault("a proxy is frozen", {
   alert: "RmqProxySilent",
 }, async (site, isHealthy) => {
   const broker = await site.broker("broker-a", IMPATIENT);
-  // A broker knows a proxy by its heartbeat, and by its answers to this request.
-  let isFrozen = false;
-  let answerCount = 0;
-  const list = () => {
-    if (isFrozen) return LATER;
-    answerCount++;
-    return { code: 0, body: encodeJson({ total: 0, clients: [] }) };
-  };
-  const proxy = new RemotingClient({ dispatch: new Dispatch(new Map([[RequestCode.LIST_CLIENTS, list]])) });
-  site.defer(() => proxy.close());
-  await proxy.request(broker.address, producerHeartbeat(newProxyId(), "orders"), 30_000);
-  await eventually(() => doctor(site).then(() => answerCount > 0));
+  const freeze = await freezingProxy(site, broker, { topic: "orders", look: () => doctor(site) });
   await isHealthy();
-  isFrozen = true;
+  freeze();
 });
 
 fault("a consume quota holds a group", {
@@ -307,6 +293,18 @@ healthy(
     await (await visitConsole(site)).sees("/groups", /Retrying Dead letters .* billing .* 1 [1-9]\d* 0 /);
   },
 );
+
+test("a group's page shows its other findings beside the message that holds it up", () =>
+  Site.with(async (site) => {
+    const broker = await site.broker("broker-a", IMPATIENT, ...GRPC);
+    const client = site.grpc(broker);
+    await site.topic("orders", 3);
+    await client.join("orders", "billing");
+    await client.next("orders", "billing", { batchSize: 3 });
+    await site.rmq.ok("group", "skip", "billing", "orders", "0", "0", "--dead-letter", "--yes");
+    await problems(site, "groupStalled", "deadLettersGrow");
+    await (await visitConsole(site)).sees("/groups/billing", /Open the message.*billing has 1 dead letter/);
+  }));
 
 test("refusals for a missing right are reported while they last, and a stranger's are not", () =>
   withBroker([...CLOSED, "groupStallTime=30000"], async (broker) => {

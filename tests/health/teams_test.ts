@@ -6,17 +6,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Cluster } from "../../src/admin/cluster.ts";
 import { createUser } from "../../src/admin/users.ts";
-import { encodeJson } from "../../src/protocol/java_json.ts";
-import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { Dispatch } from "../../src/remoting/dispatch.ts";
-import { LATER } from "../../src/remoting/request.ts";
-import { newProxyId, producerHeartbeat } from "../../src/requests/heartbeats.ts";
 import { send } from "../access/closed_broker.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { ROOT, WITH_USERS } from "../console/scene.ts";
 import { message, sign } from "../grpc/client.ts";
 import { eventually } from "../harness/until.ts";
+import { freezingProxy } from "./freezing_proxy.ts";
 import { Site, type SiteBroker } from "./site.ts";
 
 const credentialsOf = (accessKey: string) => ({
@@ -92,19 +88,9 @@ teamsTest("a send that a proxy denies is reported with its user", async ({ site,
 teamsTest(
   "a team learns only of the proxies that its clients use",
   async ({ site, broker, shop, payroll }) => {
-    let isFrozen = false;
-    let answerCount = 0;
-    const list = () => {
-      if (isFrozen) return LATER;
-      answerCount++;
-      return { code: 0, body: encodeJson({ total: 0, clients: [] }) };
-    };
-    const dispatch = new Dispatch(new Map([[RequestCode.LIST_CLIENTS, list]]));
-    const proxy = new RemotingClient({ dispatch, credentials: ROOT });
-    site.defer(() => proxy.close());
-    await proxy.request(broker.address, producerHeartbeat(newProxyId(), "salaries"), 30_000);
-    await eventually(() => findings(shop).then(() => answerCount > 0));
-    isFrozen = true;
+    const look = () => findings(shop);
+    const freeze = await freezingProxy(site, broker, { topic: "salaries", look, credentials: ROOT });
+    freeze();
     await eventually(async () => /proxy 127.0.0.1 has not answered/.test(await findings(payroll)));
     assert.doesNotMatch(await findings(shop), /proxy/);
     assert.doesNotMatch((await shop.run(["client", "list"])).err, /proxy/);

@@ -59,6 +59,9 @@ export async function previewGroupUpdate(
   settings: GroupSettings,
   choice: BrokerChoice,
 ): Promise<GroupChange> {
+  if (settings.attributes?.size && await isUndefinedMqttGroup(cluster, group, choice)) {
+    return await previewMqttGroup(cluster, group, settings, choice);
+  }
   const { configs } = await oneGroup(cluster, group, choice);
   requireMasters(brokersOf(configs));
   await cluster.willChange(choice);
@@ -68,7 +71,6 @@ export async function previewGroupUpdate(
   };
 }
 
-/** An MQTT session or share gets a group on every master, because its clients may connect to any. */
 export async function previewGroupPause(
   cluster: Cluster,
   group: string,
@@ -76,12 +78,30 @@ export async function previewGroupPause(
   choice: BrokerChoice,
 ): Promise<GroupChange> {
   const settings = { consumeEnable: !isPaused };
-  const isMqtt = isPaused && mqttNameOf(group) !== undefined &&
-    (await groupStatus(cluster, group, choice)).mode === "mqtt";
-  if (!isMqtt) return await previewGroupUpdate(cluster, group, settings, choice);
+  const isMqtt = isPaused && await isMqttGroup(cluster, group, choice);
+  return await (isMqtt ? previewMqttGroup : previewGroupUpdate)(cluster, group, settings, choice);
+}
+
+async function isMqttGroup(cluster: Cluster, group: string, choice: BrokerChoice): Promise<boolean> {
+  return mqttNameOf(group) !== undefined && (await groupStatus(cluster, group, choice)).mode === "mqtt";
+}
+
+async function isUndefinedMqttGroup(cluster: Cluster, group: string, choice: BrokerChoice): Promise<boolean> {
+  if (mqttNameOf(group) === undefined) return false;
+  const known = await cluster.each(await cluster.masters(choice), (broker) => groupConfigOf(broker, group));
+  return known.every(([, config]) => config === undefined) && await isMqttGroup(cluster, group, choice);
+}
+
+/** An MQTT session or share gets a group on every master, because its clients may connect to any. */
+async function previewMqttGroup(
+  cluster: Cluster,
+  group: string,
+  settings: GroupSettings,
+  choice: BrokerChoice,
+): Promise<GroupChange> {
   const problem = groupNameProblem(group);
   if (problem !== undefined) {
-    throw new Error(`only a name that is valid for a group can be paused. ${problem}`);
+    throw new Error(`only a name that is valid for a group can be paused or given settings. ${problem}`);
   }
   return await previewGroupCreate(cluster, group, settings, { ...choice, replace: true });
 }

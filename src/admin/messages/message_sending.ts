@@ -5,7 +5,7 @@ import { rmqCommand } from "../../base/text/command_line.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import { shortVersion } from "../../protocol/version.ts";
 import { parseDuration } from "../../base/text/time_text.ts";
-import { clientSettings, runtimeInfo } from "../../requests/brokers.ts";
+import { clientSettings, shownRuntimeInfo } from "../../requests/brokers.ts";
 import { type Broker, Cluster } from "../cluster.ts";
 import { locateMessages } from "./message_locating.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -64,7 +64,7 @@ async function requireRoute(
 
 /** Apache 4.9 would deliver a timed message immediately. */
 async function requireTimers(cluster: Cluster, masters: readonly Broker[]): Promise<void> {
-  for (const [{ name }, info] of await cluster.each(masters, runtimeInfo)) {
+  for (const [{ name }, { info }] of await cluster.each(masters, shownRuntimeInfo)) {
     const version = info.get("brokerVersionDesc") ?? "";
     if (version.startsWith("V4_")) {
       throw new Error(

@@ -22,7 +22,7 @@ const QUESTION = {
     contains: undefined,
     user: undefined,
     protocol: undefined,
-    limit: 0,
+    limit: 1,
     sampleMs: 0,
   }),
 };

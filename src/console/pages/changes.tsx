@@ -65,8 +65,8 @@ export function changesScreen(view: View): Screen {
     <>
       <Title text={w.changes}>
         {t(
-          `Since the console started at ${since}. Its log has the changes made before.`,
-          `自控制台于 ${since} 启动以来。更早的操作见日志。`,
+          `Since ${since}. The console's log has the changes made before.`,
+          `自 ${since} 以来。更早的操作见控制台日志。`,
         )}
       </Title>
       <Filter view={view} selects={[["kind", w.type, [["", w.all], ["made", t("Made here", "在此操作")]]]]} />

@@ -139,7 +139,9 @@ function notices(view: View, group: GroupState, status: GroupStatus | undefined)
     values.group === group.name && FINDINGS_OF_HOLDUPS.includes(code)
   );
   if (!card || !isSame) return [holdupNotice(view, status), card];
-  return holdupOf(status).message === undefined ? card : holdupNotice(view, status);
+  if (holdupOf(status).message === undefined) return card;
+  const others = groupTrouble(view, group, FINDINGS_OF_HOLDUPS);
+  return [holdupNotice(view, status), others && <TroubleNotice {...others} href={undefined} />];
 }
 
 function charts(view: View, group: GroupState) {

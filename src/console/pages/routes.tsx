@@ -30,7 +30,7 @@ const MAX_STREAMS = 100;
 
 type ScreenOf = (view: View) => Screen | Promise<Screen>;
 
-/** Brokers give their figures only to users with `Get` on the cluster. Others would see zeros. */
+/** Brokers give their figures and users only to users with `Get` on the cluster. Others would see zeros. */
 function ofCluster(screenOf: ScreenOf): ScreenOf {
   return (view) => {
     if (view.seesCluster) return screenOf(view);
@@ -57,7 +57,7 @@ export const SCREENS: Readonly<Record<string, ScreenOf>> = {
   "/brokers/:broker": ofCluster(brokerScreen),
   "/changes": changesScreen,
   "/changes/:id": changeScreen,
-  "/users": usersScreen,
+  "/users": ofCluster(usersScreen),
   "/users/:user": userScreen,
   "/quotas": quotasScreen,
   "/producers": producersScreen,

@@ -3,7 +3,7 @@
 /** @jsxImportSource hono/jsx */
 /** What is wrong, since when, and what to do about it: one card for each problem that `rmq doctor` finds. */
 import { describeClusterFinding } from "../../admin/checks/cluster_findings.ts";
-import { isOfGroup, isOfTopic, type Problem } from "../../admin/checks/problems.ts";
+import { isOfGroup, isOfTopic, type Problem, problemsOf } from "../../admin/checks/problems.ts";
 import type { GroupState } from "../observe/groups.ts";
 import type { SeenFinding } from "../observe/observer.ts";
 import { Notice } from "../ui/elements.tsx";
@@ -64,11 +64,17 @@ export function brokerTroubles(view: View, name?: string): Trouble[] {
     .map((problem) => troubleOf(view, problem));
 }
 
-export function groupTrouble(view: View, { name }: GroupState): Trouble | undefined {
+/** @param leftOut the codes of findings that the page tells in another way */
+export function groupTrouble(
+  view: View,
+  { name }: GroupState,
+  leftOut: readonly string[] = [],
+): Trouble | undefined {
   const problem = view.observer.problems.find(({ findings: [first] }) =>
     isOfGroup(first) && first.values.group === name
   );
-  return problem && troubleOf(view, problem);
+  const [shown] = problemsOf(problem?.findings.filter(({ code }) => !leftOut.includes(code)) ?? []);
+  return shown && troubleOf(view, shown);
 }
 
 export function topicTrouble(view: View, name: string): Trouble | undefined {

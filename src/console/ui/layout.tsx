@@ -4,7 +4,7 @@
 import type { Child, PropsWithChildren } from "hono/jsx";
 import type { View } from "../view.ts";
 import { ASSETS, LOGO_PATH } from "../web/assets.ts";
-import { withQuery } from "../web/href.ts";
+import { href, withQuery } from "../web/href.ts";
 import { textResponse } from "../web/responses.ts";
 
 export interface Page {
@@ -59,9 +59,12 @@ function Document({ view, page }: { view: View; page: Page }) {
           {isAdmitted && (
             <>
               <a href="/producers">{w.producers}</a>
-              {view.seesCluster
-                ? <a href="/name-servers">{w.nameServers}</a>
-                : <span>{t("You see only what your rights cover.", "仅显示你有权限查看的内容。")}</span>}
+              {view.seesCluster ? <a href="/name-servers">{w.nameServers}</a> : (
+                <>
+                  <a href={href("users", view.user!)}>{t("Your rights", "我的权限")}</a>
+                  <span>{t("You see only what your rights cover.", "仅显示你有权限查看的内容。")}</span>
+                </>
+              )}
             </>
           )}
           <span>{t(`Times in ${view.zone}`, `时区：${view.zone}`)}</span>
