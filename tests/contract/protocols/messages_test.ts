@@ -135,9 +135,12 @@ contract("a message beyond its topic's retention is not delivered", (each, world
   each(async (pair) => {
     await pair.listen();
     await pair.receiver.pause();
+    const keepFor = (time: string) =>
+      new Rmq(world.nameServers).ok("topic", "update", pair.topic, "--retention", time);
+    await keepFor("1h");
     await pair.send({ body: "old" });
     const expiredMs = Date.now() + 2000;
-    await new Rmq(world.nameServers).ok("topic", "update", pair.topic, "--retention", "2s");
+    await keepFor("2s");
     await until(() => Date.now() > expiredMs);
     await pair.receiver.resume();
     // On a slow machine, these may expire too.
