@@ -2,17 +2,20 @@
 /** A sender and a receiver for each protocol. Receivers wait for messages as that protocol's clients do. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
+import { connect } from "node:tls";
 import { durationFromMs, timestampFromMs } from "@bufbuild/protobuf/wkt";
 import rhea from "rhea";
+import { formatAddress } from "../../../src/remoting/connection.ts";
 import { Consumer, Producer } from "../../../src/client/mod.ts";
 import { Permission } from "../../../src/grpc/generated/definition_pb.ts";
 import { parseAddress } from "../../../src/remoting/host_address.ts";
 import { Client as AmqpClient } from "../../amqp/world.ts";
-import { leaseOf, TestClient } from "../../grpc/client.ts";
+import { leaseOf, sign, TestClient } from "../../grpc/client.ts";
 import { Client as MqttClient, KEPT } from "../../mqtt/client.ts";
 import type { Incoming, Protocol, ProtocolName, Receiver } from "./protocol.ts";
-import type { World } from "./world.ts";
+import type { Port, Side, World } from "./world.ts";
 
 const RETRY_MS = 100;
 const LONG_POLL_MS = 20_000;
@@ -42,14 +45,14 @@ async function reconnecting(
 
 const remoting: Protocol = {
   name: "remoting",
-  groupOf: (topic) => `group-${topic}`,
+  groupOf: (topic) => `${topic}-group`,
   async sender(world, topic) {
     return {
       async send({ body, tag, properties, timeToLiveSeconds, deliverAtMs }) {
         const ttlMs = timeToLiveSeconds && timeToLiveSeconds * 1000;
         // A new producer has the current route.
         const producer = new Producer({
-          nameServers: world.nameServers,
+          ...world.connection,
           group: "producers",
           timeoutMs: 60_000,
         });
@@ -62,7 +65,7 @@ const remoting: Protocol = {
   receiver(world, topic, { rejects }) {
     return reconnecting(world, async (received) => {
       const consumer = new Consumer({
-        nameServers: world.nameServers,
+        ...world.connection,
         group: this.groupOf(topic),
         subscriptions: { [topic]: "*" },
         from: "first",
@@ -80,12 +83,18 @@ const remoting: Protocol = {
   },
 };
 
-function grpc(name: ProtocolName, addressOf: (world: World) => string): Protocol {
+function grpcClient({ connection: { credentials, tls } }: World, address: string): TestClient {
+  const client = new TestClient(`${tls ? "https" : "http"}://${address}`);
+  return credentials ? sign(client, credentials.accessKey, credentials.secretKey) : client;
+}
+
+function grpc(name: ProtocolName, port: Port): Protocol {
   return {
     name,
-    groupOf: (topic) => `group-${topic}`,
+    groupOf: (topic) => `${topic}-group`,
     async sender(world, topic) {
-      const client = new TestClient(`http://${addressOf(world)}`);
+      const address = world.addressOf(port, "sender");
+      const client = grpcClient(world, address);
       world.defer(() => client.close());
       return {
         async send({ body, tag, properties, timeToLiveSeconds, deliverAtMs }) {
@@ -95,8 +104,8 @@ function grpc(name: ProtocolName, addressOf: (world: World) => string): Protocol
           const deliveryTimestamp = deliverAtMs && timestampFromMs(deliverAtMs);
           const { messageQueues } = await client.call("queryRoute", { topic: { name: topic } });
           const writable = messageQueues.find(({ permission }) => permission === Permission.READ_WRITE);
-          const [{ port }] = writable?.broker.endpoints.addresses ?? [parseAddress(addressOf(world))];
-          const routed = new TestClient(`http://127.0.0.1:${port}`);
+          const [endpoint] = writable?.broker.endpoints.addresses ?? [];
+          const routed = grpcClient(world, endpoint ? formatAddress(endpoint) : address);
           await routed.send(topic, body, { tag, deliveryTimestamp }, { userProperties })
             .finally(() => routed.close());
         },
@@ -105,7 +114,7 @@ function grpc(name: ProtocolName, addressOf: (world: World) => string): Protocol
     receiver(world, topic, { rejects }) {
       const group = this.groupOf(topic);
       return reconnecting(world, async (received) => {
-        const client = new TestClient(`http://${addressOf(world)}`);
+        const client = grpcClient(world, world.addressOf(port, "receiver"));
         let isOpen = true;
         const poll = async (timeoutMs: number) => {
           for (
@@ -136,11 +145,23 @@ function grpc(name: ProtocolName, addressOf: (world: World) => string): Protocol
   };
 }
 
+function mqttClient(world: World, side: Side): MqttClient {
+  const { tls } = world.connection;
+  const address = world.addressOf("mqtt", side);
+  return tls
+    ? new MqttClient(connect({ ...parseAddress(address), ca: readFileSync(tls.trustCertPath!) }))
+    : MqttClient.to(address);
+}
+
+function mqttLogin({ connection: { credentials } }: World) {
+  return credentials && { username: credentials.accessKey, password: Buffer.from(credentials.secretKey) };
+}
+
 const mqtt: Protocol = {
   name: "MQTT",
   groupOf: () => undefined,
   async sender(world, topic) {
-    const client = await MqttClient.to(world.addressOf("mqtt")).connect(`sender-${topic}`);
+    const client = await mqttClient(world, "sender").connect(`sender-${topic}`, mqttLogin(world));
     world.defer(() => client.socket.destroy());
     return {
       async send({ body, tag, properties, timeToLiveSeconds }) {
@@ -156,7 +177,7 @@ const mqtt: Protocol = {
   },
   receiver(world, topic) {
     return reconnecting(world, async (received) => {
-      const client = MqttClient.to(world.addressOf("mqtt"));
+      const client = mqttClient(world, "receiver");
       // The client's own listener comes first, and has parsed the chunk.
       client.socket.on("data", () => {
         for (const { payload, topic: name, properties } of client.messages.splice(0)) {
@@ -165,22 +186,27 @@ const mqtt: Protocol = {
           );
         }
       });
-      await client.connect(`receiver-${topic}`, KEPT);
+      await client.connect(`receiver-${topic}`, { ...KEPT, ...mqttLogin(world) });
       assert.equal(await client.subscribe(`${topic}/#`), 1);
       return () => client.disconnect();
     });
   },
 };
 
-function amqpClient(world: World): AmqpClient {
-  return new AmqpClient(world.addressOf("amqp"), {});
+function amqpClient(world: World, side: Side): AmqpClient {
+  const { credentials, tls } = world.connection;
+  return new AmqpClient(world.addressOf("amqp", side), {
+    ...credentials && { username: credentials.accessKey, password: credentials.secretKey },
+    // By default rhea sends the host as the server's name, which TLS forbids for an address.
+    ...tls && { transport: "tls", servername: "", ca: readFileSync(tls.trustCertPath!) },
+  });
 }
 
 const amqp: Protocol = {
   name: "AMQP",
   groupOf: (topic) => `JMS_${topic}`,
   async sender(world, topic) {
-    const client = amqpClient(world);
+    const client = amqpClient(world, "sender");
     world.defer(() => client.drop());
     return {
       async send({ body, tag, properties, timeToLiveSeconds, deliverAtMs }) {
@@ -196,7 +222,7 @@ const amqp: Protocol = {
   },
   receiver(world, topic, { rejects }) {
     return reconnecting(world, async (received) => {
-      const client = amqpClient(world);
+      const client = amqpClient(world, "receiver");
       const { link } = await client.receive(topic, { credit_window: 0 });
       link.on("message", ({ message: { body, application_properties: properties }, delivery }) => {
         received.push(incoming(body?.content ?? body ?? "", properties?.TAGS, properties));
@@ -214,8 +240,8 @@ const amqp: Protocol = {
 
 export const PROTOCOLS: readonly Protocol[] = [
   remoting,
-  grpc("gRPC", (world) => world.cluster.broker.grpcAddress),
-  grpc("proxy", (world) => `127.0.0.1:${world.proxy.port}`),
+  grpc("gRPC", "grpc"),
+  grpc("proxy", "proxy"),
   mqtt,
   amqp,
 ];

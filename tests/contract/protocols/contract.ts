@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Runs a case of the contract for every pair of sending and receiving protocol. */
-import { test } from "node:test";
+/** Runs a case of the contract for pairs of sending and receiving protocol. */
 import { until } from "../../harness/until.ts";
-import { PROTOCOLS } from "./clients.ts";
 import type {
   Incoming,
   Outgoing,
@@ -12,9 +10,7 @@ import type {
   Receiver,
   Sender,
 } from "./protocol.ts";
-import { startWorld, type World } from "./world.ts";
-
-const TIMEOUT_MS = 300_000;
+import type { Defer, World } from "./world.ts";
 
 /** The protocols that don't follow a rule, on purpose. */
 export interface Differences {
@@ -31,7 +27,7 @@ export class Pair {
   #sender: Sender | undefined;
 
   constructor(readonly world: World, readonly from: Protocol, readonly to: Protocol) {
-    this.topic = `${from.name}-${to.name}`;
+    this.topic = `${world.topicPrefix}${from.name}-${to.name}`;
     this.group = to.groupOf(this.topic);
   }
 
@@ -77,25 +73,39 @@ export class Pair {
 /** Runs a step for all pairs at once. @throws an error that names each pair that failed */
 export type EachPair = (step: (pair: Pair) => unknown) => Promise<void>;
 
-export function contract(name: string, run: (each: EachPair, world: World) => Promise<void>): void {
-  test(name, { timeout: TIMEOUT_MS }, async () => {
-    const cleanUps: (() => unknown)[] = [];
-    try {
-      const world = await startWorld((cleanUp) => cleanUps.unshift(cleanUp));
-      const pairs = PROTOCOLS.flatMap((from) => PROTOCOLS.map((to) => new Pair(world, from, to)));
-      const each: EachPair = async (step) => {
-        const results = await Promise.allSettled(pairs.map(async (pair) => await step(pair)));
-        const failed = pairs.map(({ topic }, at) => ({ topic, error: results[at].reason })).filter((
-          { error },
-        ) => error);
-        const lines = [...Map.groupBy(failed, ({ error }) => error.message)]
-          .map(([message, same]) => `${same.map(({ topic }) => topic).join(" ")}: ${message}`);
-        if (lines.length > 0) throw new Error(lines.join("\n"), { cause: failed[0].error });
-      };
-      await each(({ topic }) => world.putTopic(topic));
-      await run(each, world);
-    } finally {
-      for (const cleanUp of cleanUps) await cleanUp();
-    }
-  });
+export interface Case {
+  readonly name: string;
+  readonly needsSecondSet: boolean;
+  run(each: EachPair, world: World): Promise<void>;
+}
+
+/** Filled by `contract`; import it from `cases.ts`. */
+export const CASES: Case[] = [];
+
+export function contract(name: string, run: Case["run"], { needsSecondSet = false } = {}): void {
+  CASES.push({ name, run, needsSecondSet });
+}
+
+export async function runCase(
+  { run }: Case,
+  openWorld: (defer: Defer) => Promise<World>,
+  protocols: readonly (readonly [from: Protocol, to: Protocol])[],
+): Promise<void> {
+  const cleanUps: (() => unknown)[] = [];
+  try {
+    const world = await openWorld((cleanUp) => cleanUps.unshift(cleanUp));
+    const pairs = protocols.map(([from, to]) => new Pair(world, from, to));
+    const each: EachPair = async (step) => {
+      const results = await Promise.allSettled(pairs.map(async (pair) => await step(pair)));
+      const failed = pairs.map(({ topic }, at) => ({ topic, error: results[at].reason }))
+        .filter(({ error }) => error);
+      const lines = [...Map.groupBy(failed, ({ error }) => error.message)]
+        .map(([message, same]) => `${same.map(({ topic }) => topic).join(" ")}: ${message}`);
+      if (lines.length > 0) throw new Error(lines.join("\n"), { cause: failed[0].error });
+    };
+    await each(({ topic }) => world.putTopic(topic));
+    await run(each, world);
+  } finally {
+    for (const cleanUp of cleanUps) await cleanUp();
+  }
 }

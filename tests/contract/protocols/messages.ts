@@ -7,7 +7,6 @@ import { until } from "../../harness/until.ts";
 import { contract } from "./contract.ts";
 import { DIFFERENCES } from "./differences.ts";
 import { MAX_MESSAGE_BYTES } from "./world.ts";
-import { Rmq } from "../../cli/admin/rmq.ts";
 
 contract("body, tag, properties and order are kept", (each) =>
   each(async (pair) => {
@@ -136,7 +135,7 @@ contract("a message beyond its topic's retention is not delivered", (each, world
     await pair.listen();
     await pair.receiver.pause();
     const keepFor = (time: string) =>
-      new Rmq(world.nameServers).ok("topic", "update", pair.topic, "--retention", time);
+      world.rmq.ok("topic", "update", pair.topic, "--retention", time, "-b", "broker-a", "--yes");
     await keepFor("1h");
     await pair.send({ body: "old" });
     const expiredMs = Date.now() + 2000;

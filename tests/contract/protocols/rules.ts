@@ -4,11 +4,9 @@ import assert from "node:assert/strict";
 import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { dlqTopicOf } from "../../../src/protocol/message/retry_topic.ts";
 import { createGroup, createTopic } from "../../grpc/world.ts";
-import { startTestCluster } from "../../harness/cluster.ts";
 import { eventually, settled } from "../../harness/until.ts";
 import { contract, type EachPair, type Pair } from "./contract.ts";
 import { DIFFERENCES } from "./differences.ts";
-import { BROKER_PAIRS } from "./world.ts";
 
 const ALL = Perm.READ | Perm.WRITE;
 /** Long enough for a delivery that should not happen to show. */
@@ -69,16 +67,11 @@ for (const [scope, setPerm] of Object.entries(SCOPES)) {
 }
 
 contract("senders leave a drained broker", async (each, world) => {
-  const other = await startTestCluster(
-    ...BROKER_PAIRS,
-    "brokerName=broker-b",
-    `namesrvAddr=${world.nameServers}`,
-  );
-  world.defer(() => other.stop());
-  const b = world.peerAt(other.broker.address);
+  const b = world.cluster.at(await world.secondMaster());
   await each((pair) => pair.send({ body: "on a" }));
   await each(({ topic }) => world.putTopic(topic, {}, b));
-  await world.nameServer.wipeWritePerm("broker-a");
+  await world.rmq.ok("broker", "drain", "broker-a", "--yes");
+  world.defer(() => world.rmq.ok("broker", "resume", "broker-a"));
   await each(async (pair) => {
     const isStoredOnB = async () => {
       const count = await world.storedCount(pair.topic, b);
@@ -93,7 +86,7 @@ contract("senders leave a drained broker", async (each, world) => {
       return inARow === 20;
     });
   });
-});
+}, { needsSecondSet: true });
 
 for (const retryQueueNums of [1, 0]) {
   contract(
