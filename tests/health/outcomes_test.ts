@@ -204,6 +204,10 @@ async function assertQuiet(site: Site): Promise<void> {
     [],
   );
   await (await visitConsole(site)).sees("/", /Everything works/);
+  await assertNoAlert(site);
+}
+
+async function assertNoAlert(site: Site): Promise<void> {
   const series = await scrape(site.targets, 30_000);
   await assertAlert(site.directory, series, series);
 }
@@ -234,8 +238,10 @@ healthy(
     broker.shiftMs = 23 * HOUR_MS;
     const { checks } = await doctor(site);
     assert.deepEqual(checks.filter(({ check }) => check.startsWith("group")), []);
-    const behind = await scrape(site.targets, 30_000);
-    await assertAlert(site.directory, behind, behind);
+    // The timers need a moment to follow the clock.
+    await eventually(() => assertNoAlert(site).then(() => true, () => false)).catch(() =>
+      assertNoAlert(site)
+    );
     broker.shiftMs = 25 * HOUR_MS;
     await problems(site, "groupAbsent", "groupStalled");
     broker.shiftMs = 0;
