@@ -34,6 +34,7 @@ services:
       - --initial-cluster-token=rmq-DefaultCluster
       - --enable-grpc-gateway=true
       - --pre-vote=true
+      - --heartbeat-interval=200
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap
@@ -70,6 +71,7 @@ services:
       - --initial-cluster-token=rmq-DefaultCluster
       - --enable-grpc-gateway=true
       - --pre-vote=true
+      - --heartbeat-interval=200
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap
@@ -106,6 +108,7 @@ services:
       - --initial-cluster-token=rmq-DefaultCluster
       - --enable-grpc-gateway=true
       - --pre-vote=true
+      - --heartbeat-interval=200
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap

@@ -40,6 +40,7 @@ data:
     initial-cluster-token: "rmq-DefaultCluster"
     enable-grpc-gateway: true
     pre-vote: true
+    heartbeat-interval: 200
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"
@@ -66,6 +67,7 @@ data:
     initial-cluster-token: "rmq-DefaultCluster"
     enable-grpc-gateway: true
     pre-vote: true
+    heartbeat-interval: 200
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"
@@ -92,6 +94,7 @@ data:
     initial-cluster-token: "rmq-DefaultCluster"
     enable-grpc-gateway: true
     pre-vote: true
+    heartbeat-interval: 200
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"
