@@ -66,7 +66,7 @@ export function brokerDispatch(parts: BrokerParts, operations = openOperations(p
     ...unsupportedRequestHandlers(),
   ]);
   if (parts.settings().multiDispatch) serveChildren(handlers);
-  if (brokerRole !== "SLAVE") followMqadmin(parts, handlers);
+  if (brokerRole !== "SLAVE") followMqadmin(parts, handlers, parts.diagnostics.allows);
   const dispatch = new Dispatch(
     parts.staticTopics.translating(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers),
   );

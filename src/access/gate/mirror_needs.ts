@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The rights of a mirror on its target. A waiting message can reach only a topic whose stream was opened. */
+/** The rights of a mirror on its target. Each record needs what its send would. */
 import { decodeMirrorChange, type MirrorChange } from "../../protocol/bodies/mirror.ts";
 import { MalformedError } from "../../protocol/header.ts";
+import { Property, PropertyText } from "../../protocol/message/properties.ts";
+import { CorruptRecordError, mapRecords, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic, normalTopicOf } from "../../protocol/message/retry_topic.ts";
 import { isWaitingTopic } from "../../protocol/topic_rules.ts";
 import { type Need, onCluster, onGroup, onTopic } from "../access.ts";
-import { type ConsumesTopic, onPoppedFrom } from "../copies.ts";
+import { type ConsumesTopic, onPoppedFrom, onSending } from "../copies.ts";
 import type { NeedsByName } from "./needs.ts";
 
 export function mirrorNeeds(cluster: string, consumes: ConsumesTopic): NeedsByName {
@@ -24,9 +26,25 @@ export function mirrorNeeds(cluster: string, consumes: ConsumesTopic): NeedsByNa
       });
       return [update, ...[...topics].flatMap(writing), ...moving];
     },
-    APPEND_MIRRORED: ({ topic = "" }) => [update, ...writing(topic)],
+    APPEND_MIRRORED: ({ topic = "" }, body) => [update, ...writing(topic), ...onRecordsIn(body, consumes)],
     CUT_OVER_MIRROR: () => [update],
   };
+}
+
+/** Empty for a corrupt body, which the handler refuses. */
+function onRecordsIn(body: Uint8Array | null, consumes: ConsumesTopic): Need[] {
+  try {
+    const needs = mapRecords(body === null ? [] : [body], (bytes, at) => {
+      const { topic, properties } = requireRecord(bytes, at, false);
+      const realTopic = isWaitingTopic(topic) ? new PropertyText(properties).get(Property.REAL_TOPIC) : topic;
+      return onSending({ topic: realTopic ?? topic, properties }, consumes);
+    }).flat();
+    const keyOf = ({ type, name, actions, mqtt }: Need) => `${type} ${actions} ${name} ${mqtt?.topic}`;
+    return [...new Map(needs.map((need) => [keyOf(need), need])).values()];
+  } catch (error) {
+    if (error instanceof CorruptRecordError) return [];
+    throw error;
+  }
 }
 
 /** Undefined for a body that the handler refuses too. */

@@ -2,6 +2,7 @@
 /** Tables of the rights that remoting requests need. A code without an entry needs a super user. */
 import { subjectOf } from "../../protocol/bodies/users.ts";
 import type { Fields } from "../../protocol/header.ts";
+import { PARCELS_NAMESPACE } from "../../protocol/headers/name_server.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onTopic, OWN_ENTRY, SUPER_USER } from "../access.ts";
 import { listing, narrowing } from "./sight.ts";
@@ -39,6 +40,10 @@ export function userNeeds(cluster: string): NeedsByName {
   };
 }
 
+function exceptParcels(needsOf: NeedsOf): NeedsOf {
+  return (fields, body) => fields.namespace === PARCELS_NAMESPACE ? [SUPER_USER] : needsOf(fields, body);
+}
+
 /** A name server serves all clusters, so its rules name `Cluster:*`. */
 export function nameServerNeeds(): NeedsTable {
   const broker = () => [SUPER_USER];
@@ -55,15 +60,15 @@ export function nameServerNeeds(): NeedsTable {
     GET_UNIT_TOPIC_LIST: list,
     GET_HAS_UNIT_SUB_TOPIC_LIST: list,
     GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: list,
-    GET_KV_CONFIG: anyUser,
-    GET_KVLIST_BY_NAMESPACE: anyUser,
+    GET_KV_CONFIG: exceptParcels(anyUser),
+    GET_KVLIST_BY_NAMESPACE: exceptParcels(anyUser),
     REGISTER_BROKER: broker,
     UNREGISTER_BROKER: broker,
     BROKER_HEARTBEAT: broker,
     QUERY_DATA_VERSION: broker,
     FORGET_BROKER: update,
-    PUT_KV_CONFIG: update,
-    DELETE_KV_CONFIG: update,
+    PUT_KV_CONFIG: exceptParcels(update),
+    DELETE_KV_CONFIG: exceptParcels(update),
     WIPE_WRITE_PERM_OF_BROKER: update,
     ADD_WRITE_PERM_OF_BROKER: update,
     REGISTER_TOPIC_IN_NAMESRV: ({ topic = "" }) => [onTopic(topic, "Create")],

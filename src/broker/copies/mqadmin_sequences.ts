@@ -6,6 +6,7 @@
  * - `deleteSubGroup` deletes a group `a_b` and then `%RETRY%a_b`, which may hold the POP retries of a group `a`.
  * - `cloneGroupOffset` reads all offsets of one group and commits them for another, even those of its retry topics.
  */
+import { type Need, onTopic } from "../../access/access.ts";
 import { deleteGroupRequest } from "../../protocol/headers/admin_group.ts";
 import { consumeStatsRequest } from "../../protocol/headers/admin_offset.ts";
 import { isRetryTopicOf, isSharedRetryTopic } from "../../protocol/message/copies.ts";
@@ -19,11 +20,13 @@ import { cloneCopies } from "./clone.ts";
 import type { CopyParts } from "./parts.ts";
 
 type Handlers = Map<number, Handler>;
+/** See `Gate.allows`. */
+type Allows = (request: Request, needs: readonly Need[]) => boolean;
 
 /** Replaces the handlers of these requests with ones that follow the sequences. */
-export function followMqadmin(parts: CopyParts, handlers: Handlers): void {
+export function followMqadmin(parts: CopyParts, handlers: Handlers, allows: Allows): void {
   followGroupDeletions(parts, handlers);
-  followClones(parts, handlers);
+  followClones(parts, handlers, allows);
 }
 
 function followGroupDeletions({ groups, offsets }: CopyParts, handlers: Handlers): void {
@@ -48,7 +51,7 @@ function followGroupDeletions({ groups, offsets }: CopyParts, handlers: Handlers
   });
 }
 
-function followClones(parts: CopyParts, handlers: Handlers): void {
+function followClones(parts: CopyParts, handlers: Handlers, allows: Allows): void {
   const { groups, offsets, clients } = parts;
   const lastRead = new WeakMap<Connection, { readonly from: string; readonly clones: Set<string> }>();
   wrap(handlers, RequestCode.GET_CONSUME_STATS, (request, serve) => {
@@ -68,7 +71,9 @@ function followClones(parts: CopyParts, handlers: Handlers): void {
     const done = { code: ResponseCode.SUCCESS };
     if (clones.has(to)) return done;
     clones.add(to);
-    const topics = offsets.topicsOf(from).filter((name) => !isRetryTopicOf(name, from));
+    const topics = offsets.topicsOf(from).filter((name) =>
+      !isRetryTopicOf(name, from) && allows(request, [onTopic(name, "Sub", "Update")])
+    );
     return cloneCopies(parts, from, to, new Set(topics)).then(() => done);
   });
 }

@@ -4,9 +4,10 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { Cluster } from "../../../admin/cluster.ts";
+import { PARCELS_NAMESPACE } from "../../../protocol/headers/name_server.ts";
 import { adminCommand } from "../command.ts";
 import { settingsIn } from "./host_state.ts";
-import { nameServerAt, PARCELS, takeParcel } from "./parcels.ts";
+import { nameServerAt, takeParcel } from "./parcels.ts";
 import { innerCredentialsIn } from "./refusals.ts";
 import { readIfPresent } from "./secrets.ts";
 
@@ -59,7 +60,7 @@ function clusterOf(directory: string): Cluster {
 async function parcelsFor(cluster: Cluster, host: string): Promise<string[]> {
   for (let attempt = 1;; attempt++) {
     const outcomes = await Promise.allSettled(
-      cluster.nameServers.map((address) => nameServerAt(cluster, address).getKv(PARCELS, host)),
+      cluster.nameServers.map((address) => nameServerAt(cluster, address).getKv(PARCELS_NAMESPACE, host)),
     );
     const problems = outcomes.flatMap((one) => one.status === "rejected" ? describeError(one.reason) : []);
     if (problems.length < outcomes.length) {

@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
 import type { Cluster } from "../../../admin/cluster.ts";
+import { PARCELS_NAMESPACE } from "../../../protocol/headers/name_server.ts";
 import { confirm } from "../../command/confirm.ts";
 import { recoverCatalog } from "./catalog.ts";
 import { asAdministrator, asInnerUser, saveContext } from "./administrator.ts";
@@ -21,7 +22,7 @@ import {
   setAdministratorPassword,
   type UserCopy,
 } from "./new_users.ts";
-import { nameServerAt, PARCELS, sealedParcel } from "./parcels.ts";
+import { nameServerAt, sealedParcel } from "./parcels.ts";
 import { type HostPlan, type Plan, planDeployment, type PlanOptions } from "./plan.ts";
 import { absenceWarnings, planLines } from "./plan_text.ts";
 import { Repairs } from "./repairs.ts";
@@ -193,11 +194,11 @@ export class Deployment {
     const { nameServers, ports } = site.description;
     for (const present of nameServers.filter((host) => !absent.includes(host))) {
       const nameServer = nameServerAt(cluster, addressAt(site, present, ports.nameServer));
-      for (const host of (await nameServer.listKv(PARCELS))?.keys() ?? []) {
-        if (!absent.includes(host)) await nameServer.deleteKv(PARCELS, host);
+      for (const host of (await nameServer.listKv(PARCELS_NAMESPACE))?.keys() ?? []) {
+        if (!absent.includes(host)) await nameServer.deleteKv(PARCELS_NAMESPACE, host);
       }
       for (const host of absent) {
-        await nameServer.putKv(PARCELS, host, sealedParcel(this.generated, host, revision));
+        await nameServer.putKv(PARCELS_NAMESPACE, host, sealedParcel(this.generated, host, revision));
       }
     }
   }

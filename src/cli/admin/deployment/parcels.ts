@@ -16,8 +16,6 @@ import type { Generated } from "./generate.ts";
 import { REVISION_ON_HOST, revisionIn } from "./revision.ts";
 import { readIfPresent } from "./secrets.ts";
 
-/** The namespace in the name servers' KV table. Its keys are hosts. */
-export const PARCELS = "RMQ_DEPLOYMENT";
 const SEALING_KEY = "server.key";
 /** A file beside the configuration, with the revision of the last parcel that the host has taken. */
 const TAKEN = "parcel.taken";
