@@ -52,7 +52,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - etcd-1:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 20s
     ulimits:
@@ -89,7 +95,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - etcd-2:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 20s
     ulimits:
@@ -126,7 +138,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - etcd-3:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 20s
     ulimits:
@@ -161,7 +179,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - namesrv-1:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:
@@ -196,7 +220,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - namesrv-2:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:
@@ -231,7 +261,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - namesrv-3:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:
@@ -278,7 +314,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - broker-a-1:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:
@@ -325,7 +367,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - broker-a-2:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:
@@ -372,7 +420,13 @@ services:
         condition: service_completed_successfully
     volumes:
       - broker-a-3:/home/nonroot
-      - secrets:/secrets:ro
+      - type: volume
+        source: secrets
+        target: /secrets/mounted
+        read_only: true
+        volume:
+          subpath: mounted
+          nocopy: true
     restart: unless-stopped
     stop_grace_period: 2m
     ulimits:

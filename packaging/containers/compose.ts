@@ -17,6 +17,16 @@ import {
 /** Docker makes root the owner of a volume whose directory is not in the image. */
 const VOLUME = "/home/nonroot";
 
+/** The rest of the volume holds the authorities' keys, which no server may read. */
+const SERVERS_SECRETS = {
+  type: "volume",
+  source: "secrets",
+  target: SECRET_FILES,
+  read_only: true,
+  // The folder does not exist yet when containers are created, which is when Docker would copy into it.
+  volume: { subpath: posix.basename(SECRET_FILES), nocopy: true },
+};
+
 const HEAD = `# ${GENERATED}
 # Automatic failover: three members of etcd, three name servers and a set of three brokers, with access control and TLS.
 #   deno task build && docker compose -f conf/docker/failover.yml up
@@ -43,7 +53,7 @@ export function composeFile(): string {
         ? { image: ETCD_IMAGE, command: [ETCD_PROGRAM, ...args] }
         : { image: RMQ_IMAGE, pull_policy: "never", command: args },
       depends_on: { secrets: { condition: "service_completed_successfully" } },
-      volumes: [`${host}:${VOLUME}`, `secrets:${posix.dirname(SECRET_FILES)}:ro`],
+      volumes: [`${host}:${VOLUME}`, SERVERS_SECRETS],
       restart: "unless-stopped",
       stop_grace_period: kind === "etcd" ? `${ETCD_STOP_SECONDS}s` : "2m",
       ulimits: { nofile: 1048576 },

@@ -70,11 +70,12 @@ async function refusesStrangers(): Promise<void> {
 async function services(): Promise<Container[]> {
   const { secrets, ...servers } = parse(readFileSync(conf("docker/failover.yml"), "utf8")).services;
   const commandOf = ({ command, volumes }): string[] =>
-    volumes.map((volume: string) => volume.split(":")).reduce(
-      (words: string[], [name, path]) =>
-        words.map((word) => word.replace(new RegExp(`(?<=^|=)${path}`), join(site.home, name))),
-      command,
-    );
+    volumes.map((one) => one.source ? [join(one.source, one.volume.subpath), one.target] : one.split(":"))
+      .reduce(
+        (words: string[], [name, path]) =>
+          words.map((word) => word.replace(new RegExp(`(?<=^|=)${path}`), join(site.home, name))),
+        command,
+      );
   assert.equal((await site.run(...commandOf(secrets))).status, 0);
   return Object.keys(servers).map((name) => ({
     name,
