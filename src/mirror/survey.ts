@@ -202,8 +202,8 @@ export class Surveyor {
       }
       waiting.push({ ...(await this.#queuesOf(timers))[0], delayMs: this.#timerPrecisionMs });
     }
-    // Most levels are never used.
-    return { waiting: waiting.filter(({ end }) => end > 0), unheldCount };
+    // An unused level counts too. If it were first used while the source is lost, its stream would begin too late.
+    return { waiting, unheldCount };
   }
 }
 

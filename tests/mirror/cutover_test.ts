@@ -57,7 +57,9 @@ test("groups follow, unless they consume on the target", async () => {
 });
 
 test("after a lost source, delayed messages and retries arrive once, and the rest when it returns", async () => {
-  await using sites = await twoSites({ eastPairs: ["recallMessageEnable=true"] });
+  await using sites = await twoSites({
+    eastPairs: ["recallMessageEnable=true", "messageDelayLevel=1s 1h 1s"],
+  });
   const { east, west, mirrors } = sites;
   const inAnHour = { properties: { TIMER_DELIVER_MS: String(Date.now() + HOUR_MS) } };
   const stop = mirrors.run("orders");
@@ -82,7 +84,8 @@ test("after a lost source, delayed messages and retries arrive once, and the res
   await mirrors.caughtUp();
   await stop();
   await east.send("orders", ["not passed on"]);
-  await east.send("orders", ["due meanwhile"], { properties: { DELAY: "1" } });
+  // No message has used this level before.
+  await east.send("orders", ["due meanwhile"], { properties: { DELAY: "3" } });
   await eventually(async () => (await east.bodies("orders")).length === 5);
   await east.members[0].stop();
 

@@ -26,6 +26,8 @@ import { holdWaiting } from "./waiting.ts";
 /** These describe the record at its source, and would be wrong here. */
 const OF_THE_SOURCE = [Property.CRC32, Property.INNER_MULTI_DISPATCH, Property.INNER_MULTI_QUEUE_OFFSET];
 
+const MAX_STREAMS_PER_TOPIC = 1024;
+
 function isWaitingQueue(topic: string): boolean {
   return topic === SystemTopic.SCHEDULE || topic === SystemTopic.WHEEL_TIMER;
 }
@@ -43,6 +45,11 @@ export function openStreams(
   );
   for (const [topic, some] of Map.groupBy(requests, ({ topic }) => topic)) {
     const known = others.get(topic) ?? [];
+    const queueIds = new Set([...known.map(({ stream }) => stream), ...some].map(({ queueId }) => queueId));
+    if (queueIds.size > MAX_STREAMS_PER_TOPIC) {
+      refusals.push([topic, `it has more than ${MAX_STREAMS_PER_TOPIC} queues on one broker`]);
+      continue;
+    }
     const reason = isWaitingQueue(topic) ? undefined : refusalOf(parts, state, topic, known);
     if (reason !== undefined) {
       refusals.push([topic, reason]);
