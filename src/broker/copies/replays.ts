@@ -9,6 +9,7 @@ import { getLogger } from "@logtape/logtape";
 import type { PullRequest } from "../../protocol/headers/pull.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
+import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { originOf } from "../pop/origin.ts";
 import type { CopyParts } from "./parts.ts";
 import { resetQueue } from "./reset.ts";
@@ -95,9 +96,9 @@ export class Replays {
       }
     }
     for (const [queueId, span] of spans) {
-      const offset = span.firstOffset;
-      span.isFollowed = parts.offsets.query(group, topic, queueId) <= offset;
-      if (span.isFollowed) continue;
+      // An offset that is low already proves nothing: the client may have missed a reset before a restart.
+      const committed = parts.offsets.query(group, topic, queueId);
+      const offset = committed === NO_OFFSET ? span.firstOffset : Math.min(committed, span.firstOffset);
       resetQueue(parts, { topic, group, queueId }, offset, false);
       logger.warn(
         "{group} reads no retry topic, so it repeats {topic}, queue {queueId}, from its oldest retry at {offset}",

@@ -195,6 +195,15 @@ describe("a group that changes its way to consume", () => {
     assert.equal(await a.storedCount("%DLQ%toLite"), 1);
   });
 
+  test("is rewound again if its client has missed the reset, as at a restart of the broker", async () => {
+    await a.create("missed");
+    await a.failPopped("missed", ["failed"]);
+    await a.rmq.ok("group", "mode", "missed", "missed", "pull");
+    const rewound = { consumerGroup: "missed", topic: "missed", queueId: "0", commitOffset: "0" };
+    await a.requests.ask(RequestCode.UPDATE_CONSUMER_OFFSET, rewound);
+    assert.deepEqual(await a.pullLite("missed", { staleOffset: "1" }), ["failed"]);
+  });
+
   test("pops the retries that it has left as a group that pulls", async () => {
     await a.create("toPop");
     await a.sendBack("toPop", ["x", "y"], 1);

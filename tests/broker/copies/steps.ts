@@ -125,7 +125,7 @@ export class Copies {
   }
 
   /** Pulls and commits as Java's lite pull consumer does, until the group has no lag. @returns the bodies */
-  async pullLite(topic: string): Promise<string[]> {
+  async pullLite(topic: string, { staleOffset = "" } = {}): Promise<string[]> {
     const consumer = {
       groupName: topic,
       consumeType: "CONSUME_ACTIVELY",
@@ -136,6 +136,13 @@ export class Copies {
     const heartbeat = { clientID: "lite", producerDataSet: [], consumerDataSet: [consumer] };
     await this.requests.ask(RequestCode.HEART_BEAT, {}, Buffer.from(JSON.stringify(heartbeat)));
     const position = { consumerGroup: topic, topic, queueId: "0" };
+    // A client that is further than its saved offset must be sent back.
+    await eventually(async () => {
+      if (staleOffset === "") return true;
+      const pull = pullCommand({ group: topic, topic, header: { queueOffset: staleOffset } });
+      const { fields } = await this.requests.ask(RequestCode.LITE_PULL_MESSAGE, pull.fields);
+      return Number(fields!.nextBeginOffset) < Number(staleOffset);
+    });
     let queueOffset = (await this.requests.ask(RequestCode.QUERY_CONSUMER_OFFSET, position)).fields!.offset;
     const bodies: string[] = [];
     await eventually(async () => {
