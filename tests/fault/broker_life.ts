@@ -233,8 +233,9 @@ export class BrokerLife {
     }
     for (const [id, { logEnd }] of this.#back) {
       const mayHaveExpired = logEnd < this.#highestMinOffset;
+      const isDeleted = this.#gone.has(this.#messages.get(id)?.topic ?? "");
       assert.ok(
-        mayHaveExpired || this.#cameBack.has(id),
+        mayHaveExpired || isDeleted || this.#cameBack.has(id),
         `message ${id} was given back, and never came again`,
       );
     }
