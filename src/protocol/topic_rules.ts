@@ -41,6 +41,11 @@ export const WAITING_TOPICS: readonly string[] = [
   SystemTopic.TRANS_CHECK_MAX_TIME,
 ];
 
+/** The waiting topics that hold delayed or timed messages, as opposed to transactions. */
+export function isDelayTopic(topic: string): boolean {
+  return topic === SystemTopic.SCHEDULE || topic === SystemTopic.WHEEL_TIMER;
+}
+
 export function isWaitingTopic(topic: string): boolean {
   return WAITING_TOPICS.includes(topic);
 }

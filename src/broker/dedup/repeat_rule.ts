@@ -8,7 +8,7 @@ import { DEDUP_KEY } from "../../protocol/dedup.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { MqttProperty, TRACE_CONTEXT } from "../../protocol/message/reserved_properties.ts";
 import { TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
-import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
+import { isDelayTopic } from "../../protocol/topic_rules.ts";
 import { realPlaceOf } from "../../store/record_draft.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import { delayLevelOf } from "../schedule/delay_levels.ts";
@@ -51,14 +51,9 @@ export const KEY_SCOPE: readonly string[] = [
   Property.INNER_MULTI_DISPATCH,
 ];
 
-/** Whether the topic holds delayed or timed messages of other topics. */
-export function isWaitingTopic(topic: string): boolean {
-  return topic === TIMER_TOPIC || topic === SCHEDULE_TOPIC;
-}
-
 /** The topic and queue that a message is for. */
 export function destinationOf(message: ComparedMessage): { topic: string; queueId: number } | undefined {
-  return isWaitingTopic(message.topic) ? realPlaceOf(message.propertyMap, message.topic) : message;
+  return isDelayTopic(message.topic) ? realPlaceOf(message.propertyMap, message.topic) : message;
 }
 
 /** For a tombstone, the key of the timed message that it recalls. */
@@ -86,7 +81,7 @@ function isOriginal({ topic, sysFlag, propertyMap }: ComparedMessage): boolean {
   if ((sysFlag & TRANSACTION_MASK) !== 0 || propertyMap.has(Property.TIMER_DEL_UNIQKEY)) return false;
   if (propertyMap.get(Property.TRANSACTION_PREPARED)?.toLowerCase() === "true") return false;
   if (propertyMap.has(Property.TIMER_DEQUEUE_MS)) return false;
-  return isWaitingTopic(topic) || !(propertyMap.has(Property.TIMER_OUT_MS) || delayLevelOf(propertyMap) > 0);
+  return isDelayTopic(topic) || !(propertyMap.has(Property.TIMER_OUT_MS) || delayLevelOf(propertyMap) > 0);
 }
 
 /** The order is ignored, because Go writes properties in another order on each try. */

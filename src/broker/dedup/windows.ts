@@ -8,11 +8,11 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { DEDUP_WINDOW, dedupWindowMs } from "../../protocol/dedup.ts";
 import { Property, PropertyText } from "../../protocol/message/properties.ts";
 import { bodyCrc, bodyCrcAt, type RecordFrame } from "../../protocol/message/record.ts";
-import { isUserTopic } from "../../protocol/topic_rules.ts";
+import { isDelayTopic, isUserTopic } from "../../protocol/topic_rules.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import { messageHashOf, recallHashOf, topicHashOf } from "./message_hash.ts";
 import type { RecentMessages } from "./recent_messages.ts";
-import { isWaitingTopic, recalledKeyOf } from "./repeat_rule.ts";
+import { recalledKeyOf } from "./repeat_rule.ts";
 import type { SavedWindow } from "./saved_table.ts";
 
 export interface Window {
@@ -109,7 +109,7 @@ export class Windows {
     const { topicAt, propertiesAt: start, physicalOffset, storeTimestampMs } = frame;
     const end = start + frame.propertiesBytes;
     const topic = recurringText(bytes, "utf8", topicAt, topicAt + frame.topicBytes);
-    const propertyMap = isWaitingTopic(topic)
+    const propertyMap = isDelayTopic(topic)
       ? new PropertyText(bytes.toString("utf8", start, end))
       : undefined;
     const window = this.of(propertyMap?.get(Property.REAL_TOPIC) ?? topic);

@@ -15,8 +15,8 @@ import { decodeRecords } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import { refused } from "../../protocol/response_error.ts";
-import { SystemTopic, topicNameProblem } from "../../protocol/topic_name.ts";
-import { isUserTopic } from "../../protocol/topic_rules.ts";
+import { topicNameProblem } from "../../protocol/topic_name.ts";
+import { isDelayTopic, isUserTopic } from "../../protocol/topic_rules.ts";
 import { draftOfRecord } from "../../store/record_draft.ts";
 import type { MessageDraft } from "../../store/types.ts";
 import { type MirrorParts, recordsOf } from "./parts.ts";
@@ -27,10 +27,6 @@ import { holdWaiting } from "./waiting.ts";
 const OF_THE_SOURCE = [Property.CRC32, Property.INNER_MULTI_DISPATCH, Property.INNER_MULTI_QUEUE_OFFSET];
 
 const MAX_STREAMS_PER_TOPIC = 1024;
-
-function isWaitingQueue(topic: string): boolean {
-  return topic === SystemTopic.SCHEDULE || topic === SystemTopic.WHEEL_TIMER;
-}
 
 export function openStreams(
   parts: MirrorParts,
@@ -50,7 +46,7 @@ export function openStreams(
       refusals.push([topic, `it has more than ${MAX_STREAMS_PER_TOPIC} queues on one broker`]);
       continue;
     }
-    const reason = isWaitingQueue(topic) ? undefined : refusalOf(parts, state, topic, known);
+    const reason = isDelayTopic(topic) ? undefined : refusalOf(parts, state, topic, known);
     if (reason !== undefined) {
       refusals.push([topic, reason]);
       continue;
@@ -97,10 +93,10 @@ function openStream(
 ): Stream {
   const known = state.streams.get(streamKey(topic, queueId));
   // A shorter queue belongs to a topic that was deleted here, which is copied anew.
-  if (known && (isWaitingQueue(topic) || store.nextOffset(topic, known.targetQueueId) >= known.targetNext)) {
+  if (known && (isDelayTopic(topic) || store.nextOffset(topic, known.targetQueueId) >= known.targetNext)) {
     return known;
   }
-  let targetQueueId = isWaitingQueue(topic) ? -1 : known?.targetQueueId;
+  let targetQueueId = isDelayTopic(topic) ? -1 : known?.targetQueueId;
   if (homeQueueId !== undefined && !taken.has(homeQueueId)) targetQueueId ??= homeQueueId;
   if (targetQueueId === undefined) {
     const isFree = (id: number) => !taken.has(id) && store.nextOffset(topic, id) === 0;
