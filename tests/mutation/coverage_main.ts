@@ -10,9 +10,11 @@ import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { root } from "../../packaging/tools.ts";
+import { inParallel } from "../../src/base/loop/in_parallel.ts";
+import { killGroupsAtExit } from "../harness/runner/process_groups.ts";
 import { findJobs } from "../harness/runner/plan.ts";
 import { CoverageRecords, mergedLines, parseLcov, sourceFilesIn } from "./coverage.ts";
-import { endRunsAtExit, inLanes, runTestFile } from "./test_process.ts";
+import { runTestFile } from "./test_process.ts";
 
 const TIMEOUT_MS = 10 * 60_000;
 /** These need Java, or measure. */
@@ -64,13 +66,11 @@ function report(): void {
   }
 }
 
-endRunsAtExit();
+killGroupsAtExit();
 const tests = findJobs(positionals.length > 0 ? positionals : ["tests"], { scope: "all", scopesHooks: true })
   .flatMap(({ files }) => files).filter((file) => !LEFT_OUT.test(file));
-const failed: string[] = [];
-await inLanes(Number(options.lanes), tests, async (test) => {
-  if (!await record(test)) failed.push(test);
-});
+const passes = await inParallel(tests, record, Number(options.lanes));
+const failed = tests.filter((_, at) => !passes[at]);
 report();
 for (const test of failed) console.log(`not recorded, because it failed: ${test}`);
 process.exitCode = failed.length === 0 ? 0 : 1;

@@ -6,10 +6,12 @@ import { basename, dirname, join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { root } from "../../packaging/tools.ts";
+import { inParallel } from "../../src/base/loop/in_parallel.ts";
+import { killGroupsAtExit } from "../harness/runner/process_groups.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
 import { CoverageRecords } from "./coverage.ts";
 import { AREAS, describe, type Mutant, mutated, sample } from "./mutants.ts";
-import { endRunsAtExit, inLanes, runTestFile } from "./test_process.ts";
+import { runTestFile } from "./test_process.ts";
 
 const WANTED_PERCENT = 90;
 const HELP = `deno task test:mutants [options]
@@ -124,14 +126,18 @@ async function judge(trial: Trial, copy: string): Promise<void> {
 
 const caughtCount = (trials: readonly Trial[]) => trials.filter(({ isCaught }) => isCaught).length;
 
-endRunsAtExit();
+killGroupsAtExit();
 const trials = await drawTrials();
 if (findTests(trials) === 0) {
   console.error("these sources have no records of coverage; run deno task test:coverage first");
   process.exit(2);
 }
-const copies: string[] = [];
-await inLanes(Number(options.lanes), trials, (trial, lane) => judge(trial, copies[lane] ??= copyTree()));
+const freeCopies: string[] = [];
+await inParallel(trials, async (trial) => {
+  const copy = freeCopies.pop() ?? copyTree();
+  await judge(trial, copy);
+  freeCopies.push(copy);
+}, Number(options.lanes));
 for (const [area, some] of Map.groupBy(trials, ({ area }) => area)) {
   console.log(`${area}: ${caughtCount(some)} of ${some.length} caught`);
 }

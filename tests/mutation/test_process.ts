@@ -4,29 +4,15 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import process from "node:process";
 import { findBun } from "../../packaging/tools.ts";
+import { groups, killGroup } from "../harness/runner/process_groups.ts";
 import { failedTestsOf } from "../harness/runner/summary.ts";
 
 const [BUN, ...BUN_ARGS] = findBun();
-/** Each run is a process group, so that its servers end with it. */
-const groups = new Set<number>();
 
 export interface TestRun {
   readonly result: "passed" | "failed" | "timed out";
   readonly durationMs: number;
   readonly failedTests: string[];
-}
-
-function killGroup(pid: number): void {
-  try {
-    process.kill(-pid, "SIGKILL");
-  } catch {
-    // The group is already empty.
-  }
-}
-
-export function endRunsAtExit(): void {
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(1));
-  process.on("exit", () => groups.forEach(killGroup));
 }
 
 export async function runTestFile(
@@ -60,16 +46,4 @@ export async function runTestFile(
     durationMs: performance.now() - startMs,
     failedTests: failedTestsOf(lastOutput),
   };
-}
-
-/** Works through `items` in `count` lanes, each one item at a time. */
-export async function inLanes<T>(
-  count: number,
-  items: readonly T[],
-  work: (item: T, lane: number) => Promise<void>,
-): Promise<void> {
-  const remaining = items.values();
-  await Promise.all(Array.from({ length: count }, async (_, lane) => {
-    for (const item of remaining) await work(item, lane);
-  }));
 }

@@ -15,6 +15,7 @@ import { apacheMissing } from "../../interop/apache.ts";
 import { compileDriver } from "../../interop/driver.ts";
 import { WHAT_ALL_ADDS } from "./core.ts";
 import { findJobs, type Job, schedule, type Scope } from "./plan.ts";
+import { groups, killGroup, killGroupsAtExit } from "./process_groups.ts";
 import { type Counts, failedTestsOf, type Outcome, readOutcome } from "./summary.ts";
 
 const BUN = "bun@1.4.5";
@@ -42,8 +43,6 @@ const interop = scope === "core" || scope === "quick" ? "none" : process.env.RMQ
 const [runtime, ...testArgs] = options.bun
   ? [bunPath(), "test", "--timeout=120000"]
   : [process.execPath, "test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts"];
-/** Each job is a process group, so that the servers of a crashed test can be killed with it. */
-const groups = new Set<number>();
 const finished = new Set<Job>();
 /** The tests that failed in the last try of a job that had failures. */
 const failedTests = new Map<Job, string[]>();
@@ -56,14 +55,6 @@ function scopeOf(): Scope {
 
 function bunPath(): string {
   return execFileSync("npx", ["-y", BUN, "--print", "process.execPath"], { encoding: "utf8" }).trim();
-}
-
-function killGroup(pid: number): void {
-  try {
-    process.kill(-pid, "SIGKILL");
-  } catch {
-    // The group is already empty.
-  }
 }
 
 function fileArgs({ files }: Job): string[] {
@@ -140,8 +131,7 @@ function usageError(message: string): never {
   process.exit(2);
 }
 
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(1));
-process.on("exit", () => groups.forEach(killGroup));
+killGroupsAtExit();
 
 const paths = positionals.length > 0 ? positionals : ["tests"];
 for (const path of paths) if (!existsSync(path)) usageError(`no such file or folder: ${path}`);
