@@ -10,7 +10,9 @@ const OUT_OF_TOUCH =
 const REPAIRS = [
   RequestCode.GET_BROKER_EPOCH_CACHE,
   RequestCode.GET_CATALOG_STATUS,
+  RequestCode.COMPARE_CATALOG,
   RequestCode.ADOPT_CATALOG,
+  RequestCode.DISMISS_LOST_CHANGES,
 ];
 
 export interface CatalogCondition {

@@ -7,7 +7,7 @@ import { ResponseCode } from "../protocol/response_code.ts";
 import { refused } from "../protocol/response_error.ts";
 import type { Response } from "../remoting/command.ts";
 import type { Request } from "../remoting/request.ts";
-import { type History, includes, isSameStamp, stampOf } from "./history.ts";
+import { type History, includes, isSameStamp, stampOf, supersedes } from "./history.ts";
 import { type HomeLink, unavailable } from "./home_link.ts";
 import {
   type AccessChange,
@@ -17,7 +17,7 @@ import {
   type Watch,
   type WatchAnswer,
 } from "./questions.ts";
-import type { Replica } from "./replica.ts";
+import type { AskPart, Replica } from "./replica.ts";
 import type { RowChanges } from "./rows.ts";
 import { isUnsupported, type Question } from "./sealed.ts";
 
@@ -116,7 +116,9 @@ export class Follower {
   #watch(isFirst: boolean): Watch {
     const { name, replica } = this.#options;
     const stamp = isFirst ? replica.stamp : this.#passedOn;
-    return { kind: "watch", follower: name, stamp, catalogId: replica.state.history?.id, isFirst };
+    const { history } = replica.state;
+    const lineage = history && { id: history.id, recoveredAtMs: history.recoveredAtMs };
+    return { kind: "watch", follower: name, stamp, lineage, isFirst };
   }
 
   #copy(history: History): Promise<void> {
@@ -125,14 +127,14 @@ export class Follower {
     return this.#serially(async () => {
       const { stamp } = replica;
       if (this.#isApplied && includes(replica.state.history, offered)) return;
-      if (stamp !== undefined && !includes(history, stamp)) {
+      if (stamp !== undefined && !includes(history, stamp) && !supersedes(history, replica.state.history)) {
         throw unavailable("the home offers a catalog that lacks changes which this server has");
       }
+      const ask: AskPart = (part) => link.ask({ kind: "confirmedPart", term: offered.term, part });
+      await replica.noteLostChanges(history, ask);
       const wasApplied = this.#isApplied;
       this.#isApplied = false;
-      const changes = await replica.copy((part) =>
-        link.ask({ kind: "confirmedPart", term: offered.term, part })
-      );
+      const changes = await replica.copy(ask);
       if (this.#isStopped) throw unavailable("this server is stopping");
       apply?.(wasApplied ? changes : undefined);
       replica.save({ history, frozen: undefined });

@@ -2,6 +2,7 @@
 /**
  * The stamps that a catalog has had. A copy may only be replaced by a catalog whose history includes the copy's
  * stamp. A home that was restored, emptied or uncleanly elected fails that test, however high its counter is.
+ * The one exception is a catalog that an operator has recovered since: it `supersedes` the copy.
  */
 import { randomBytes } from "node:crypto";
 import type { Stamp } from "../protocol/bodies/catalog.ts";
@@ -19,7 +20,12 @@ export interface History {
   readonly terms: readonly Stamp[];
   /** The highest counter of the terms that were dropped for lack of room. */
   readonly forgottenCounter: number;
+  /** When the catalog was last recovered. Later than every recovery that a server knew of then, whatever the clocks say. */
+  readonly recoveredAtMs?: number | undefined;
 }
+
+/** The catalog that a copy belongs to, and the last recovery that it has seen. */
+export type Lineage = Pick<History, "id" | "recoveredAtMs">;
 
 export function stampOf({ terms }: History): Stamp {
   return terms.at(-1)!;
@@ -33,6 +39,23 @@ export function includes(history: History | undefined, { term, counter }: Stamp)
   if (history === undefined) return false;
   return counter <= history.forgottenCounter ||
     history.terms.some((last) => last.term === term && last.counter >= counter);
+}
+
+/** Whether `history` comes from a recovery that the copy has missed. */
+export function supersedes(history: Lineage | undefined, copy: Lineage | undefined): boolean {
+  if (history === undefined || history.id !== copy?.id) return false;
+  return (history.recoveredAtMs ?? 0) > (copy.recoveredAtMs ?? 0);
+}
+
+/** Like `includes`, but ignores the terms in which `copy` did not change, such as that of a restarted home. */
+export function includesChanges(history: History | undefined, copy: History): boolean {
+  let highest = copy.forgottenCounter;
+  for (const last of copy.terms) {
+    const isUnchanged = last.counter === highest + 1;
+    if (!isUnchanged && !includes(history, last)) return false;
+    highest = Math.max(highest, last.counter);
+  }
+  return true;
 }
 
 /** The history after one more change. */
@@ -53,5 +76,5 @@ export function withNewTerm(
   const terms = [...past, { term, counter }];
   const forgotten = terms.splice(0, Math.max(0, terms.length - MAX_TERMS));
   const forgottenCounter = Math.max(history?.forgottenCounter ?? 0, ...forgotten.map((one) => one.counter));
-  return { id: history?.id ?? term, home, terms, forgottenCounter };
+  return { id: history?.id ?? term, home, terms, forgottenCounter, recoveredAtMs: history?.recoveredAtMs };
 }

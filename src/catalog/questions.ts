@@ -5,8 +5,9 @@ import type { Stamp } from "../protocol/bodies/catalog.ts";
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import type { Request } from "../remoting/request.ts";
-import type { History } from "./history.ts";
-import type { CatalogState, Part } from "./replica.ts";
+import type { History, Lineage } from "./history.ts";
+import type { AskPart, CatalogState, Part } from "./replica.ts";
+import type { Ask } from "./sealed.ts";
 
 /** How long the home holds a `Watch`. */
 export const HOLD_MS = 2000;
@@ -27,8 +28,7 @@ export type Watch = {
   readonly kind: "watch";
   readonly follower: string;
   readonly stamp: Stamp | undefined;
-  /** See `History.id`. */
-  readonly catalogId: string | undefined;
+  readonly lineage: Lineage | undefined;
   /** The follower has just started, or failed. The home answers at once, after making sure that it has not been deposed. */
   readonly isFirst: boolean;
 };
@@ -50,7 +50,11 @@ export type ConfirmedPart = {
 /** A member of the same set, or a home that is being recovered, asks for the tables as they are. */
 export type PeerQuestion = { readonly kind: "state" } | { readonly kind: "part"; readonly part: Part };
 
-export interface StateAnswer extends Omit<CatalogState, "restoredAt" | "predatesCatalog"> {
+export function partsAt(peer: Ask): AskPart {
+  return (part) => peer({ kind: "part", part });
+}
+
+export interface StateAnswer extends Omit<CatalogState, "restoredAt" | "predatesCatalog" | "lost"> {
   readonly isCurrent: boolean;
   readonly isApart: boolean;
 }
@@ -75,6 +79,13 @@ export type HandOver = { readonly kind: "handOver"; readonly successor: string }
 
 /** A set has been removed or forgotten. One that gets its name later must not inherit its queues. */
 export type SetRemoval = { readonly kind: "setRemoval"; readonly set: string };
+
+/** Asks whether any row names a set. */
+export type SetLookup = { readonly kind: "setLookup"; readonly set: string };
+
+export interface SetLookupAnswer {
+  readonly isListed: boolean;
+}
 
 export interface ChangeAnswer {
   /** Includes the change. */

@@ -3,17 +3,18 @@
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { CatalogCondition } from "../access/admission.ts";
-import { copyUsers } from "../access/users/copy.ts";
+import { copyUsers, type UserSource } from "../access/users/copy.ts";
 import { copyOf } from "../access/users/copy_parts.ts";
 import type { UsersFile } from "../access/users/user_log.ts";
 import type { Users } from "../access/users/users.ts";
 import { messageOf } from "../base/message_of.ts";
-import type { CatalogStatus, Stamp } from "../protocol/bodies/catalog.ts";
+import type { CatalogStatus, LostChanges, Stamp } from "../protocol/bodies/catalog.ts";
 import { type QuotaTable, quotaTableFromJson } from "../protocol/bodies/quotas.ts";
 import type { Fields } from "../protocol/header.ts";
 import type { Json } from "../protocol/java_json.ts";
 import { orRefuse } from "../protocol/response_error.ts";
-import { type History, stampOf } from "./history.ts";
+import { type History, includesChanges, isSameStamp, stampOf, supersedes } from "./history.ts";
+import { lostQuotaChanges, lostRowChanges, lostUserChanges } from "./lost_changes.ts";
 import {
   fetchRowChanges,
   partOfRows,
@@ -26,6 +27,8 @@ import {
 const logger = getLogger(["rmq", "catalog"]);
 
 export const STATE_FILE = "catalog_state.json";
+/** The state file is rewritten with each change. The log has all lost changes. */
+const MAX_LISTED_CHANGES = 200;
 
 /** The content of `STATE_FILE`. */
 export interface CatalogState {
@@ -39,6 +42,8 @@ export interface CatalogState {
   readonly restoredAt?: string | undefined;
   /** The store comes from a backup without a catalog. Its tables count only if the home has none either. */
   readonly predatesCatalog?: boolean | undefined;
+  /** What the copy with `stamp` gave up for a recovery that it had missed. Kept until an operator has seen it. */
+  readonly lost?: LostChanges & { readonly stamp: Stamp } | undefined;
 }
 
 /** The tables that only brokers have. */
@@ -69,6 +74,8 @@ export interface PartAnswer extends RowsAnswer {
   readonly users?: string;
   readonly quotas?: unknown;
 }
+
+export type AskPart = (part: Part) => Promise<PartAnswer>;
 
 export class Replica implements CatalogCondition {
   /** Whether the tables have been those of the home at some time since the process started. */
@@ -129,12 +136,17 @@ export class Replica implements CatalogCondition {
     return "this server has not copied the catalog since it started; see rmq catalog status";
   }
 
-  status(): Pick<CatalogStatus, "state" | "stamp" | "catalogId" | "problem"> {
-    const { frozen, history } = this.#state;
-    const version = { stamp: this.stamp, catalogId: history?.id };
-    if (frozen !== undefined) return { state: "frozen", ...version, problem: frozen };
-    const state = this.isApart ? "apart" : this.isCurrent ? "current" : "waiting";
-    return { state, ...version, problem: this.problem };
+  status(isForSuperUser: boolean): Omit<CatalogStatus, "home" | "follower" | "closedTopics"> {
+    const { frozen, history, lost } = this.#state;
+    const unfrozen = this.isApart ? "apart" : this.isCurrent ? "current" : "waiting";
+    return {
+      state: frozen === undefined ? unfrozen : "frozen",
+      stamp: this.stamp,
+      catalogId: history?.id,
+      recoveredAtMs: history?.recoveredAtMs,
+      lost: lost && { count: lost.count, changes: isForSuperUser ? lost.changes : [] },
+      problem: frozen ?? this.problem,
+    };
   }
 
   /** Takes effect at once, and is durable after `save`. */
@@ -170,24 +182,69 @@ export class Replica implements CatalogCondition {
   }
 
   /** Makes the tables those of the source. The caller then saves the stamp. @returns the rows that have changed */
-  async copy(ask: (part: Part) => Promise<PartAnswer>): Promise<RowChanges> {
+  async copy(ask: AskPart): Promise<RowChanges> {
     const { broker } = this.#options;
     // A server that joins has served clients by its tables until now, and goes on.
     this.isCurrent ||= this.isApart && this.hasOwnTables;
     this.save({ isMember: true, predatesCatalog: undefined });
     await this.copyUsers(ask);
     if (broker === undefined) return new Map();
-    const { quotas } = await ask({ table: "quotas", knownVersion: broker.quotas.version });
-    if (quotas !== undefined) broker.replaceQuotas(quotaTableFromJson(quotas as Json));
-    const changes = await fetchRowChanges(broker.rows.tree, (part) => ask({ table: "rows", ...part }));
+    const quotas = await otherQuotas(broker, ask);
+    if (quotas !== undefined) broker.replaceQuotas(quotas);
+    const changes = await otherRows(broker, ask);
     broker.rows.change(changes);
     return changes;
   }
 
-  async copyUsers(ask: (part: Part) => Promise<PartAnswer>): Promise<void> {
+  async copyUsers(ask: AskPart): Promise<void> {
     const { users, secret } = this.#options;
-    const body = async (_: number, fields: Fields) =>
-      Buffer.from((await ask({ table: "users", fields })).users!);
-    await copyUsers(users, { body }, secret);
+    await copyUsers(users, userSourceOf(ask), secret);
   }
+
+  /** Describes what a copy from the source would undo. @param offered the source's history, if it has one */
+  async changesLostTo(offered: History | undefined, ask: AskPart): Promise<string[]> {
+    const { users, broker, secret } = this.#options;
+    const { history } = this.#state;
+    if (history === undefined || includesChanges(offered, history)) return [];
+    const ofUsers = await lostUserChanges(users, userSourceOf(ask), secret);
+    if (broker === undefined) return ofUsers;
+    const quotas = await otherQuotas(broker, ask);
+    return ofUsers.concat(
+      quotas === undefined ? [] : lostQuotaChanges(broker.quotas.table, quotas),
+      lostRowChanges(broker.rows.tree, await otherRows(broker, ask)),
+    );
+  }
+
+  /** Call before a copy. If that comes from a recovery which this server has missed, records what it undoes. */
+  async noteLostChanges(offered: History | undefined, ask: AskPart): Promise<void> {
+    const { state: { history }, stamp } = this;
+    if (stamp === undefined || !supersedes(offered, history)) return;
+    const changes = await this.changesLostTo(offered, ask);
+    const { lost } = this.#state;
+    // The first record is the complete one: an interrupted copy has undone some changes already.
+    if (changes.length === 0 || isSameStamp(stamp, lost?.stamp)) return;
+    for (const change of changes) {
+      logger.warn("a recovery of the catalog has lost a change that this server had: {change}", { change });
+    }
+    const count = changes.length + (lost?.count ?? 0);
+    this.save({ lost: { ...summaryOf(changes.concat(lost?.changes ?? [])), count, stamp } });
+  }
+}
+
+export function summaryOf(changes: readonly string[]): LostChanges {
+  return { count: changes.length, changes: changes.slice(0, MAX_LISTED_CHANGES) };
+}
+
+function userSourceOf(ask: AskPart): UserSource {
+  return { body: async (_, fields) => Buffer.from((await ask({ table: "users", fields })).users!) };
+}
+
+/** The source's quotas, unless they are equal. */
+async function otherQuotas({ quotas: own }: BrokerTables, ask: AskPart): Promise<QuotaTable | undefined> {
+  const { quotas } = await ask({ table: "quotas", knownVersion: own.version });
+  return quotas === undefined ? undefined : quotaTableFromJson(quotas as Json);
+}
+
+function otherRows({ rows }: BrokerTables, ask: AskPart): Promise<RowChanges> {
+  return fetchRowChanges(rows.tree, (part) => ask({ table: "rows", ...part }));
 }

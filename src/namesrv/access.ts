@@ -20,7 +20,7 @@ export async function protectNameServer(
   const file = usersOnDisk(join(dirname(settings().kvTableFile), "users.json"));
   const users = await openUsers(file, settings(), []);
   const admission = new Admission(settings().innerCredentials?.accessKey, undefined, SERVED_WITHOUT_CATALOG);
-  const { gate, protect, requireSuperUser } = openAccess({
+  const { gate, protect, requireSuperUser, secretOfSuperUser } = openAccess({
     clock,
     users,
     admission,
@@ -29,9 +29,15 @@ export async function protectNameServer(
     isDryRun: () => settings().accessDryRun,
   });
   protect(dispatch);
-  const following = settings().catalogSet === undefined
-    ? undefined
-    : followCatalog(dispatch, { settings: settings(), clock, users, admission, routes, requireSuperUser });
+  const following = settings().catalogSet === undefined ? undefined : followCatalog(dispatch, {
+    settings: settings(),
+    clock,
+    users,
+    admission,
+    routes,
+    requireSuperUser,
+    secretOfSuperUser,
+  });
   return {
     guard: gate,
     start: () => following?.start(),

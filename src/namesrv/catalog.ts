@@ -9,6 +9,7 @@ import type { Users } from "../access/users/users.ts";
 import type { Clock } from "../base/loop/clock.ts";
 import { Follower, forwardAccessChange } from "../catalog/follower.ts";
 import { HomeLink } from "../catalog/home_link.ts";
+import { lossHandlers } from "../catalog/loss_handlers.ts";
 import { ACCESS_CHANGES } from "../catalog/questions.ts";
 import { Replica, STATE_FILE } from "../catalog/replica.ts";
 import type { NameServerSettings } from "../config/name_server_settings.ts";
@@ -45,7 +46,7 @@ export const SERVED_WITHOUT_CATALOG: readonly number[] = [
   RequestCode.CONTROLLER_ELECT_MASTER,
 ];
 
-export interface FollowingOptions extends Pick<OpenedAccess, "requireSuperUser"> {
+export interface FollowingOptions extends Pick<OpenedAccess, "requireSuperUser" | "secretOfSuperUser"> {
   readonly settings: NameServerSettings;
   readonly clock: Clock;
   readonly users: Users;
@@ -74,8 +75,10 @@ export function followCatalog(
       replica.isApart ? handler(request) : forwardAccessChange((change) => follower.change(change), request),
   );
   dispatch.override([
-    [RequestCode.GET_CATALOG_STATUS, () => {
-      const status: CatalogStatus = { home, follower: name, ...replica.status(), closedTopics: [] };
+    ...lossHandlers(replica, link, options),
+    [RequestCode.GET_CATALOG_STATUS, (request) => {
+      const own = replica.status(options.secretOfSuperUser(request) !== undefined);
+      const status: CatalogStatus = { home, follower: name, ...own, closedTopics: [] };
       return { code: ResponseCode.SUCCESS, body: encodeJson(status) };
     }],
     [RequestCode.ADOPT_CATALOG, async (request) => {

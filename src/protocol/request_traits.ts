@@ -244,6 +244,8 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   GET_CATALOG_STATUS:                       ["none",      "handler",                "nothing", "nothing"],
   ADOPT_CATALOG:                            ["json",      "handler",                "tables",  "nothing"],
   REOPEN_TOPIC:                             ["none",      "handler",                "tables",  "nothing"],
+  COMPARE_CATALOG:                          ["none",      "handler",                "nothing", "nothing"],
+  DISMISS_LOST_CHANGES:                     ["none",      "handler",                "nothing", "nothing"],
   POP_MESSAGE:                              ["none",      "tryAnotherUnlessActing", "nothing", "nothing"],
   ACK_MESSAGE:                              ["none",      "tryAnotherUnlessActing", "nothing", "nothing"],
   PEEK_MESSAGE:                             ["none",      "handler",                "nothing", "nothing"],

@@ -60,6 +60,7 @@ test("a name server's changes need a right on their topic or on all clusters, an
     "DELETE_TOPIC_IN_NAMESRV": "Delete Topic:t",
     "GET_NAMESRV_CONFIG GET_CONTROLLER_CONFIG AUTH_LIST_USERS AUTH_LIST_ACL": "Get Cluster:*",
     "UPDATE_NAMESRV_CONFIG UPDATE_CONTROLLER_CONFIG ADOPT_CATALOG": "always super",
+    "COMPARE_CATALOG DISMISS_LOST_CHANGES": "always super",
   };
   for (const [names, text] of Object.entries(cases)) {
     assert.equal(needed(nameServerNeeds(), names, { topic: "t" }), text, names);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { PasswordCipher } from "../../src/access/users/password_cipher.ts";
 import type { BrokerOptions } from "../../src/broker/broker.ts";
+import { isSameStamp } from "../../src/catalog/history.ts";
 import type { ChangeAnswer, HandOver, SetRemoval } from "../../src/catalog/questions.ts";
 import { sealedAsk, type Transport } from "../../src/catalog/sealed.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
@@ -189,7 +190,7 @@ export class CatalogCluster {
     const brokers = this.#running;
     await eventually(async () => {
       const all = await Promise.all([...brokers, this.nameServer!].map((one) => this.status(one)));
-      return all.every(({ state, stamp }) => state === "current" && stamp?.counter === all[0].stamp!.counter);
+      return all.every(({ state, stamp }) => state === "current" && isSameStamp(stamp!, all[0].stamp));
     });
     await this.registered();
   }

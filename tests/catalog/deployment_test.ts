@@ -65,7 +65,8 @@ catalogTest(
     await cluster.start(b);
     await cluster.registered();
     await eventually(async () => (await cluster.status(a)).state === "frozen");
-    const recover = () => asInnerUser(cluster, (admin) => recoverCatalog(siteOf(cluster, "broker-a"), admin));
+    const recover = () =>
+      asInnerUser(cluster, (admin) => recoverCatalog(siteOf(cluster, "broker-a"), admin, assert.fail));
     const source = await recover();
     await cluster.settled();
     assert.equal(await cluster.codeFor("alice", a), ResponseCode.NO_PERMISSION);

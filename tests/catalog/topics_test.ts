@@ -11,13 +11,15 @@ import { deleteGroup, groupConfigOf, putGroup } from "../../src/requests/groups.
 import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { writeOffset } from "../../src/requests/offsets.ts";
 import { deleteTopic, putTopic, topicConfigOf } from "../../src/requests/topics.ts";
+import { openConsole } from "../../src/cli/server/console.ts";
 import { MessageLookup } from "../../src/store/read/message_lookup.ts";
 import { passwordOf, pop, pull } from "../access/closed_broker.ts";
 import { type Member, positionAt } from "../harness/broker_set.ts";
 import { bodyOf, recordsIn } from "../harness/requests.ts";
+import { Visitor } from "../console/scene.ts";
 import { eventually, until } from "../harness/until.ts";
 import { Client as MqttClient } from "../mqtt/client.ts";
-import { CATALOG, type CatalogCluster, catalogTest } from "./cluster.ts";
+import { CATALOG, type CatalogCluster, catalogTest, credentialsOf, TIMEOUT_MS } from "./cluster.ts";
 
 const { SUCCESS, NO_PERMISSION, SERVICE_NOT_AVAILABLE, TOPIC_NOT_EXIST } = ResponseCode;
 
@@ -126,7 +128,7 @@ catalogTest("a restored home closes no live topic, however high its counter gets
   await cluster.registered();
   const { status, err } = await rmq.run(["catalog", "adopt", "--from", "broker-b", "--yes"]);
   assert.equal(status, 0);
-  assert.match(err, /later changes on broker-a are lost/);
+  assert.match(err, /loses these changes on broker-a:\n {2}group group-0: present/);
   await cluster.settled();
   assert.deepEqual(await cluster.bodiesAt(b, "orders"), ["paid", "shipped"]);
   assert.equal((await cluster.send(a, "orders", "new")).code, SUCCESS);
@@ -381,7 +383,23 @@ catalogTest(
     await rmq.ok("topic", "create", "only-b", "--broker", "broker-b");
     await rmq.ok("group", "create", "billing");
     await rmq.ok("group", "create", "mailer");
-    await b.stop();
+    const site = await openConsole(
+      { nameServers: cluster.nameServerAddress, timeoutMs: TIMEOUT_MS, credentials: credentialsOf("root") },
+      { port: 0, bindAddress: "127.0.0.1", isReadOnly: false, roundMs: 200 },
+    );
+    try {
+      const visitor = new Visitor(site.url);
+      await visitor.logIn(credentialsOf("root"));
+      await visitor.sees("/brokers", /broker-b/);
+      await b.stop();
+      await visitor.sees(
+        "/brokers/broker-b/forget",
+        /The catalog lists broker-b.* rmq broker forget broker-b/,
+      );
+      assert.equal((await visitor.get("/brokers/brokre-b/forget")).status, 404);
+    } finally {
+      await site.stop();
+    }
     await deleteGroup(cluster.peer(a), "billing", true);
     assert.match((await rmq.run(["broker", "forget", "broker-b"])).err, /topics are closed if it returns/);
     await a.stop();
@@ -390,6 +408,7 @@ catalogTest(
     assert.match(err, /catalog still lists broker-b/);
     await cluster.start(a);
     await cluster.settled();
+    assert.match(await rmq.fails("broker", "forget", "brokre-b", "--yes"), /no name server misses it/);
     await rmq.ok("broker", "forget", "broker-b", "--yes");
     assert.equal((await cluster.send(a, "only-b", "x")).code, SUCCESS);
     await cluster.start(c);

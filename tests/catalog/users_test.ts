@@ -284,7 +284,7 @@ catalogTest(
     await eventually(async () => (await cluster.status(slave)).state === "frozen");
     assert.match(
       (await rmq.run(["catalog", "adopt", "--from", "broker-b"])).err,
-      /later changes on .* are lost/,
+      /loses these changes on broker-a\[1\].*\n {2}user alice: deleted/,
     );
     await rmq.ok("catalog", "adopt", "--from", "broker-a", "--yes");
     await cluster.settled();
@@ -349,8 +349,7 @@ catalogTest("sets that are all restored from before the adoption get a catalog a
   await cluster.start(b);
   await cluster.registered();
   const { status, err } = await rmq.run(["catalog", "adopt", "--from", "broker-a", "--yes"]);
-  assert.equal(status, 0, err);
-  assert.match(err, /later changes on .* are lost/);
+  assert.deepEqual([status, err], [0, ""]);
   await cluster.settled();
   for (const member of [a, b]) {
     assert.equal((await cluster.ask("alice", member, send("orders"))).code, SUCCESS);

@@ -37,6 +37,8 @@ export function userNeeds(cluster: string): NeedsByName {
     AUTH_LIST_ACL: () => read,
     GET_CATALOG_STATUS: listing(cluster),
     ADOPT_CATALOG: alwaysSuperUser,
+    COMPARE_CATALOG: alwaysSuperUser,
+    DISMISS_LOST_CHANGES: alwaysSuperUser,
   };
 }
 

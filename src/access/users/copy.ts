@@ -22,15 +22,17 @@ const BRANCHES_PER_REQUEST = 16;
 const SAVED_USERS = 1000;
 
 /** The sum of the source's deletions when they were last copied. */
-const copiedDeletions = new WeakMap<Users, Json>();
+const copiedDeletions = new WeakMap<UserTarget, Json>();
 
 export interface UserSource {
   /** The body of a successful response. */
   body(code: number, fields: Fields): Promise<Uint8Array | null>;
 }
 
+export type UserTarget = Pick<Users, "tree" | "deletions" | "isEdited" | "get" | "apply">;
+
 /** @param secret signs the requests to the master */
-export async function copyUsers(users: Users, master: UserSource, secret: string): Promise<void> {
+export async function copyUsers(users: UserTarget, master: UserSource, secret: string): Promise<void> {
   const isCopied = await new Copy(users, master, secret, "mirror").run();
   if (!isCopied) {
     throw refused(
@@ -56,7 +58,7 @@ interface Fetched {
 }
 
 class Copy {
-  readonly #own: Users;
+  readonly #own: UserTarget;
   readonly #source: UserSource;
   readonly #cipher: PasswordCipher;
   /** A restore keeps the users that the source lacks, unless it knows them as deleted. */
@@ -68,7 +70,7 @@ class Copy {
   /** A leaf was left for the next copy. */
   #hasSkipped = false;
 
-  constructor(own: Users, source: UserSource, secret: string, mode: "mirror" | "restore") {
+  constructor(own: UserTarget, source: UserSource, secret: string, mode: "mirror" | "restore") {
     this.#own = own;
     this.#source = source;
     this.#cipher = new PasswordCipher([secret]);

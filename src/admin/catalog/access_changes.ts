@@ -46,16 +46,19 @@ export async function changeAccess(
     await cluster.each([{ ...first, peer: { request } }], change);
   }
   const confirmed = receipt?.[CONFIRMED_FOLLOWERS_FIELD]?.split(";") ?? [];
+  const lastRecoveryMs = Math.max(...statuses.values().map((status) => status?.recoveredAtMs ?? 0));
   return await cluster.each([...statuses.keys()], async (server) => {
     if (!follows(server)) return await change(server);
     if (receipt === undefined || confirmed.includes(statuses.get(server)!.follower)) return undefined;
-    return await requireCopied(server, Number(receipt[CATALOG_COUNTER_FIELD]));
+    return await requireCopied(server, Number(receipt[CATALOG_COUNTER_FIELD]), lastRecoveryMs);
   });
 }
 
-async function requireCopied(server: Broker, counter: number): Promise<void> {
+/** The counter of a server that has missed a recovery says nothing. */
+async function requireCopied(server: Broker, counter: number, lastRecoveryMs: number): Promise<void> {
   for (let look = 0; look < LOOKS; look++) {
-    if (((await catalogStatus(server))?.stamp?.counter ?? 0) >= counter) return;
+    const { stamp, recoveredAtMs = 0 } = await catalogStatus(server) ?? {};
+    if ((stamp?.counter ?? 0) >= counter && recoveredAtMs >= lastRecoveryMs) return;
     await setTimeout(LOOK_MS);
   }
   throw new Error(UNCONFIRMED);

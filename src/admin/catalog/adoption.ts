@@ -78,8 +78,15 @@ export async function previewAdoption(
 
 /** The home first: the others then copy from it. */
 export async function applyAdoption(cluster: Cluster, { servers, home, source, joining }: AdoptionPlan) {
-  const stamps = servers.flatMap(({ status }) => status?.stamp ?? []);
-  await adoptCatalog(home, { source: source === home ? undefined : source?.address, stamps });
+  // A set that is away must still report its topics and quotas, which a name server with its stamp can't show.
+  const stamps = servers.filter((one) => isBroker(one) || one.status?.catalogId !== source?.status?.catalogId)
+    .flatMap(({ status }) => status?.stamp ?? []);
+  const lastRecoveryMs = Math.max(...servers.map(({ status }) => status?.recoveredAtMs ?? 0));
+  await adoptCatalog(home, {
+    source: source === home ? undefined : source?.address,
+    stamps,
+    recoveredAtMs: source && Math.max(Date.now(), lastRecoveryMs + 1),
+  });
   // A master that follows already may have topics from before, if an adoption was interrupted.
   const others = servers.filter((server) =>
     server !== home && server.id === MASTER_ID &&

@@ -10,6 +10,7 @@ import { atMost } from "../../base/loop/at_most.ts";
 import { sleep } from "../../base/loop/clock.ts";
 import { Follower, forwardAccessChange, responseTo } from "../../catalog/follower.ts";
 import { HomeLink, unavailable } from "../../catalog/home_link.ts";
+import { lossHandlers } from "../../catalog/loss_handlers.ts";
 import {
   ACCESS_CHANGES,
   type AccessChange,
@@ -17,6 +18,7 @@ import {
   type HandOver,
   HOLD_MS,
   type PeerQuestion,
+  type SetLookup,
   type SetRemoval,
   type SignedRequest,
   type Watch,
@@ -67,6 +69,7 @@ type AnyQuestion =
   | AccessChange
   | DefinitionChange
   | HandOver
+  | SetLookup
   | SetRemoval;
 
 export class Catalog {
@@ -184,6 +187,7 @@ export class Catalog {
       return handler(request);
     });
     dispatch.override([
+      ...lossHandlers(replica, this.#link, this.#parts),
       [RequestCode.ASK_CATALOG, (request) => {
         const secret = this.#parts.secretOfSuperUser(request);
         return answerSealed(
@@ -241,6 +245,8 @@ export class Catalog {
         return home.changeDefinitions(question);
       case "handOver":
         return home.handOver(question.successor);
+      case "setLookup":
+        return home.lookUpSet(question.set);
       case "setRemoval":
         return home.changeDefinitions({ set: question.set, decision: { action: "dropSet" } });
       default:
@@ -260,18 +266,21 @@ export class Catalog {
     }
   }
 
-  #status({ fields, sight }: Request): CatalogStatus {
+  #status(request: Request): CatalogStatus {
+    const { fields, sight } = request;
     const { catalogSet, brokerName } = this.#context.settings();
     const { replica, tables } = this.#copy;
     const closedTopics = fields?.[WITH_TOPICS_FIELD] ? tables.closedTopics().filter(sight.showsTopic) : [];
-    return { home: catalogSet!, follower: brokerName, ...replica.status(), closedTopics };
+    const status = replica.status(this.#parts.secretOfSuperUser(request) !== undefined);
+    return { home: catalogSet!, follower: brokerName, ...status, closedTopics };
   }
 
   async #adopt(request: Request): Promise<Response> {
     this.#parts.requireSuperUser(request, "the catalog");
     this.#requireMaster();
-    const { source, stamps } = adoptionFromJson(parseJsonObject(request.body));
-    await this.#home?.adopt(source === undefined ? undefined : this.#link.at(source), stamps);
+    const adoption = adoptionFromJson(parseJsonObject(request.body));
+    const { source } = adoption;
+    await this.#home?.adopt(source === undefined ? undefined : this.#link.at(source), adoption);
     await this.#follower?.join();
     await this.shared.enlist();
     auditChange(request, "adopted the catalog");

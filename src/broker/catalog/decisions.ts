@@ -254,6 +254,14 @@ function dropGroup(draft: Draft, set: string, group: string, keepers: readonly s
   );
 }
 
+export function namesSet(tree: RowTree, set: string): boolean {
+  return tree.values().some(({ key, text }) =>
+    parseKey(key).isTopic
+      ? parseRow<TopicRow>(text)!.sets.some((one) => one.set === set)
+      : parseRow<GroupRow>(text)!.leftSets.includes(set)
+  );
+}
+
 /** @param keepers the other sets. A group that they have all deleted ends */
 function dropSet(draft: Draft, set: string, tree: RowTree, keepers: readonly string[]): void {
   for (const { key } of tree.values()) {

@@ -13,6 +13,7 @@ import {
   includes,
   isSameStamp,
   stampOf,
+  supersedes,
   withNewTerm,
 } from "../../catalog/history.ts";
 import { unavailable } from "../../catalog/home_link.ts";
@@ -20,6 +21,8 @@ import {
   type ChangeAnswer,
   type ConfirmedPart,
   HOLD_MS,
+  partsAt,
+  type SetLookupAnswer,
   type StateAnswer,
   type Watch,
   type WatchAnswer,
@@ -27,10 +30,10 @@ import {
 import type { PartAnswer, Replica } from "../../catalog/replica.ts";
 import type { RowChanges, Rows } from "../../catalog/rows.ts";
 import type { Ask } from "../../catalog/sealed.ts";
-import type { Stamp } from "../../protocol/bodies/catalog.ts";
+import type { Adoption } from "../../protocol/bodies/catalog.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Request } from "../../remoting/request.ts";
-import { type DefinitionChange, prepare, type Sets } from "./decisions.ts";
+import { type DefinitionChange, namesSet, prepare, type Sets } from "./decisions.ts";
 import { Followers } from "./followers.ts";
 import type { SetTables } from "./set_tables.ts";
 
@@ -80,7 +83,7 @@ export class Home {
     if (replica.hasOwnTables) replica.stayApart();
     else if (history?.formerHome === tables.set && replica.isCurrent) this.#resumeHandOver(history);
     else if (isMember && history?.home !== tables.set) this.#freeze(`${tables.set} has only a copy of it`);
-    else this.#beginTerm(history);
+    else this.#beginTerm(withNewTerm(history, tables.set));
   }
 
   start(): void {
@@ -93,13 +96,15 @@ export class Home {
     this.#endHolds();
   }
 
-  async watch({ follower, stamp, catalogId, isFirst }: Watch, request: Request): Promise<WatchAnswer> {
+  async watch({ follower, stamp, lineage, isFirst }: Watch, request: Request): Promise<WatchAnswer> {
     const { clock, replica } = this.#options;
-    const isAhead = stamp !== undefined && !includes(replica.state.history, stamp);
+    const { history } = replica.state;
+    const isSuperseded = supersedes(history, lineage);
+    const isAhead = stamp !== undefined && !includes(history, stamp) && !isSuperseded;
     // A successor may have made changes since, so this copy must not end the wait of a server that has just started.
     if (isAhead || (isFirst && follower !== this.#successor)) this.#requireNoSuccessor();
     if (isAhead && replica.state.frozen === undefined) {
-      if (this.#isForeign(catalogId)) {
+      if (this.#isForeign(lineage?.id)) {
         throw refused(
           "this server has the catalog of another cluster, or of a lost home; see rmq catalog adopt",
         );
@@ -108,7 +113,7 @@ export class Home {
     }
     if (replica.isApart) return { hasNoCatalog: true };
     this.#requireServing();
-    this.#followers.note(request.connection, follower, isFirst ? undefined : stamp?.counter);
+    this.#followers.note(request.connection, follower, isFirst || isSuperseded ? undefined : stamp?.counter);
     request.release();
     // A deposed master gets no confirmation, so it can't end the wait of a server that has just started.
     if (isFirst || this.#announced === undefined) await this.#announce();
@@ -153,6 +158,11 @@ export class Home {
     return answer;
   }
 
+  lookUpSet(set: string): SetLookupAnswer {
+    this.#requireServing();
+    return { isListed: namesSet(this.#options.rows.tree, set) };
+  }
+
   /** Makes a last change, which lets `successor` begin the next term once it has `catalogSet`. Can be repeated. */
   async handOver(successor: string): Promise<ChangeAnswer> {
     const { replica, tables } = this.#options;
@@ -173,22 +183,21 @@ export class Home {
     else this.#pending.push({ counter: replica.stamp!.counter, changes });
   }
 
-  /**
-   * Makes this set's tables the catalog, or those of `source`.
-   * @param superseded the stamps of the other servers, which then copy it
-   */
-  async adopt(source: Ask | undefined, superseded: readonly Stamp[]): Promise<void> {
-    const { replica, users } = this.#options;
+  /** Makes this set's tables the catalog, or those of `source`. */
+  async adopt(source: Ask | undefined, { stamps, recoveredAtMs }: Adoption): Promise<void> {
+    const { replica, users, tables } = this.#options;
     let { history } = replica.state;
     if (source !== undefined) {
       ({ history } = await source<StateAnswer>({ kind: "state" }));
       if (history === undefined) throw refused("the source has no copy of the catalog");
       this.#freeze("it is being recovered");
-      await replica.copy((part) => source({ kind: "part", part }));
+      await replica.copy(partsAt(source));
     }
     // Followers refuse users that look as if a disk had been lost.
     if (!users.isEdited) users.apply({ ...NO_CHANGE, isEdited: true });
-    this.#beginTerm(history, superseded);
+    const adopted = withNewTerm(history, tables.set, stamps);
+    // An adoption counts as a change, because it may bring tables that no stamp has described.
+    this.#beginTerm({ ...advanced(adopted), recoveredAtMs: recoveredAtMs ?? adopted.recoveredAtMs });
     await this.#spread();
   }
 
@@ -217,13 +226,9 @@ export class Home {
   }
 
   /** A new term also makes followers compare their tables, which a crash or a failover may have left ahead of the stamp. */
-  #beginTerm(history: History | undefined, superseded?: readonly Stamp[]): void {
+  #beginTerm(history: History): void {
     const { replica, tables } = this.#options;
-    replica.save({
-      isMember: true,
-      history: withNewTerm(history, tables.set, superseded),
-      frozen: undefined,
-    });
+    replica.save({ isMember: true, history, frozen: undefined });
     replica.isCurrent = true;
     this.#successor = undefined;
     this.#pending = [{ counter: replica.stamp!.counter, changes: tables.allRows() }];

@@ -8,7 +8,7 @@ import type { Quotas } from "../../access/quotas/quotas.ts";
 import type { Users } from "../../access/users/users.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { includes, isSameStamp, stampOf } from "../../catalog/history.ts";
-import type { StateAnswer } from "../../catalog/questions.ts";
+import { partsAt, type StateAnswer } from "../../catalog/questions.ts";
 import { Replica, STATE_FILE } from "../../catalog/replica.ts";
 import { type Ask, isUnsupported, sealedAsk } from "../../catalog/sealed.ts";
 import type { QuotaTable } from "../../protocol/bodies/quotas.ts";
@@ -102,7 +102,7 @@ export class SetCopy {
       const ask = this.#askerOf(slave);
       const state = await stateAt(ask);
       if (state?.history === undefined) return;
-      await this.replica.copy((part) => ask({ kind: "part", part }));
+      await this.replica.copy(partsAt(ask));
       this.replica.save({ history: state.history, frozen: state.frozen });
     } catch (error) {
       logger.warn("can't fetch the catalog from slave {address}: {problem}", {
@@ -117,9 +117,10 @@ export class SetCopy {
    * Rejects with ResponseError or RemotingIoError.
    */
   async copyUsersOfHome(home: Ask): Promise<void> {
-    const { isMember, isCurrent, frozen } = await home<StateAnswer>({ kind: "state" });
+    const { isMember, isCurrent, frozen, history } = await home<StateAnswer>({ kind: "state" });
     if (!isMember || !isCurrent || frozen !== undefined || this.replica.isCurrent) return;
-    await this.replica.copyUsers((part) => home({ kind: "part", part }));
+    await this.replica.noteLostChanges(history, partsAt(home));
+    await this.replica.copyUsers(partsAt(home));
     this.#hasCompared = false;
     this.replica.isCurrent = true;
   }
@@ -163,7 +164,8 @@ export class SetCopy {
     const isBehind = (replica.isCurrent && !isCurrent) ||
       (frozen !== undefined && replica.stamp !== undefined && !includes(history, replica.stamp));
     if (isMember && !isKnown && !isBehind) {
-      await replica.copy((part) => ask({ kind: "part", part }));
+      await replica.noteLostChanges(history, partsAt(ask));
+      await replica.copy(partsAt(ask));
       replica.set({ history });
       this.#hasCompared = true;
     }

@@ -6,10 +6,11 @@ import {
   changeCounterOf,
   previewAdoption,
 } from "../../admin/catalog/adoption.ts";
+import { comingLosses, pastLosses } from "../../admin/catalog/losses.ts";
 import { type Cluster, memberName } from "../../admin/cluster.ts";
 import { deleteRoutesIfUnused } from "../../admin/topics/topic_changes.ts";
 import { printable } from "../../base/text/printable.ts";
-import { reopenTopic } from "../../requests/catalog.ts";
+import { dismissLostChanges, reopenTopic } from "../../requests/catalog.ts";
 import { deleteTopic, topicConfigOf, topicStats } from "../../requests/topics.ts";
 import { confirm } from "../command/confirm.ts";
 import { counted, listed } from "../command/text.ts";
@@ -26,7 +27,7 @@ const status = adminCommand({
   options: { cluster: brokerOptions.cluster },
   examples: [["catalog status", "Show the home, every server's last change, and closed topics"]],
   json: `{"home", "servers": [{"server", "state": current|waiting|frozen|apart|off, "change", "problem",
- "closedTopics": [names]}], ${FAILURES}}`,
+ "closedTopics": [names], "lostChanges": [texts]}], ${FAILURES}}`,
   async run({ cluster, given, out }) {
     const found = await catalogServers(cluster, given);
     const home = found.find(({ status }) => status !== undefined)?.status?.home;
@@ -36,6 +37,7 @@ const status = adminCommand({
       change: status?.stamp?.counter,
       problem: status?.problem,
       closedTopics: status?.closedTopics ?? [],
+      lostChanges: status?.lost?.changes ?? [],
     }));
     if (out.isJson) return await out.json({ home, servers, failures: cluster.failures });
     if (home === undefined) {
@@ -50,6 +52,7 @@ const status = adminCommand({
         { server, state, change, problem, closedTopics },
       ) => [server, state, String(change ?? "-"), closedTopics.join(",") || "-", problem ?? "-"]),
     });
+    for (const text of pastLosses(found)) await out.line(`\n${text} Then run rmq catalog adopt.`);
   },
 });
 
@@ -58,7 +61,8 @@ const adopt = adminCommand({
   summary: "Bring all servers under the catalog, or recover a frozen one",
   help:
     "Needs a super user, and every server running with catalogSet. It changes nothing while servers disagree on " +
-    "a user, rule, quota, topic or group, and lists those: decide each with the usual commands.",
+    "a user, rule, quota, topic or group, and lists those: decide each with the usual commands. It also shows the changes " +
+    "that a recovery loses or has lost, and ends their report.",
   options: {
     cluster: brokerOptions.cluster,
     from: { value: "SET", help: "The set whose copy replaces a frozen catalog" },
@@ -76,8 +80,9 @@ const adopt = adminCommand({
       return plan;
     };
     const shown = await preview();
-    const loss = lossOf(shown);
-    if (loss !== undefined) surroundings.complain(`warning: ${loss}\n`);
+    const { servers, source } = shown;
+    const losses = [...pastLosses(servers), ...source ? await comingLosses(servers, source) : []];
+    for (const text of losses) surroundings.complain(`warning: ${text}\n`);
     await confirm(surroundings, given.yes, questionOf(shown));
     // Much may have changed while the prompt waited.
     cluster.forget();
@@ -86,12 +91,20 @@ const adopt = adminCommand({
       throw new Error("the servers have changed; repeat the command.");
     }
     await applyAdoption(cluster, plan);
-    const [home, source] = [plan.home.name, plan.source?.name];
+    for (const server of servers.filter(({ status }) => status?.lost !== undefined)) {
+      await cluster.attempt(server, () => dismissLostChanges(server));
+    }
+    const home = plan.home.name;
     const joined = plan.joining.filter(({ address }) =>
       !cluster.failures.some((one) => one.address === address)
     );
     if (out.isJson) {
-      await out.json({ home, source, joined: joined.map(memberName), failures: cluster.failures });
+      await out.json({
+        home,
+        source: source?.name,
+        joined: joined.map(memberName),
+        failures: cluster.failures,
+      });
     } else await out.line(`${printable(home)} keeps the catalog.`);
   },
 });
@@ -108,21 +121,14 @@ function requireNoConflict({ conflicts }: AdoptionPlan): void {
   );
 }
 
-/** Names the servers whose copy is newer than the one that replaces it. */
-function lossOf({ servers, source }: AdoptionPlan): string | undefined {
-  const ahead = source ? servers.filter((one) => changeCounterOf(one) > changeCounterOf(source)) : [];
-  if (ahead.length === 0) return undefined;
-  return `the later changes on ${
-    printable(listed(ahead.map(memberName)))
-  } are lost. Repeat every deletion of a ` +
-    "user or rule since then.";
-}
-
-function questionOf({ home, source, joining }: AdoptionPlan): string {
+function questionOf({ servers, home, source, joining }: AdoptionPlan): string {
   if (source !== undefined) {
     return `Replace the catalog on every server with the copy of ${source.name} (change ${
       changeCounterOf(source)
     })`;
+  }
+  if (joining.length === 0 && servers.some(({ status }) => status?.lost !== undefined)) {
+    return "Stop reporting these changes";
   }
   if (joining.length === 0) return `Add the topics and groups that it lacks to the catalog of ${home.name}`;
   return `Make ${home.name} keep the users, quotas, topics and groups of ${listed(joining.map(memberName))}`;

@@ -13,8 +13,8 @@ import {
   previewResume,
 } from "../../admin/brokers/broker_drain.ts";
 import { allSets, controllerApi, findControllers } from "../../admin/brokers/broker_sets.ts";
-import { forgetBroker } from "../../admin/missing_brokers.ts";
-import { type BrokerChoice, brokersOf } from "../../admin/cluster.ts";
+import { absentMembers, forgetBroker } from "../../admin/missing_brokers.ts";
+import { type Broker, type BrokerChoice, brokersOf, type Cluster } from "../../admin/cluster.ts";
 import { rmqCommand } from "../../base/text/command_line.ts";
 import { brokerOf } from "../pages/subjects.ts";
 import { isSecret } from "../text/secrets.ts";
@@ -179,6 +179,17 @@ function clean(view: View): Change {
   };
 }
 
+/** Whether forgetting the broker must also take its set out of the catalog, which the console can't ask for. */
+async function isLastInCatalog(
+  cluster: Cluster,
+  { name, id }: Pick<Broker, "name" | "id">,
+): Promise<boolean> {
+  const home = await cluster.catalogSet();
+  if (home === undefined || home === name || (await cluster.info()).brokerAddrTable.has(name)) return false;
+  const absent = await absentMembers(cluster, name);
+  return absent.length === 1 && absent[0].id === id;
+}
+
 function forget(view: View): Change {
   const { t, observer, params: { broker: name } } = view;
   return {
@@ -194,6 +205,13 @@ function forget(view: View): Change {
         throw new Refusal(
           `The controllers expect ${name}. If it is gone for good, run: ${command}`,
           `Controller 仍在等待 ${name}。若已永久下线，请运行：${command}`,
+        );
+      }
+      if (await isLastInCatalog(cluster, broker)) {
+        const command = rmqCommand`broker forget ${broker.name}`;
+        throw new Refusal(
+          `The catalog lists ${broker.name}. If that set is gone for good, run: ${command}`,
+          `目录中仍有 ${broker.name}。若该组已永久下线，请运行：${command}`,
         );
       }
       return {

@@ -9,6 +9,13 @@ export interface Stamp {
   readonly counter: number;
 }
 
+/** What one copy has, unlike the one that replaces it. Also the response to COMPARE_CATALOG. */
+export interface LostChanges {
+  readonly count: number;
+  /** The first of them, such as `user alice: deleted`. */
+  readonly changes: readonly string[];
+}
+
 /** The response to GET_CATALOG_STATUS. */
 export interface CatalogStatus {
   /** The server's `catalogSet`. */
@@ -20,6 +27,10 @@ export interface CatalogStatus {
   readonly stamp?: Stamp | undefined;
   /** Differs between catalogs that were founded apart. */
   readonly catalogId?: string | undefined;
+  /** See `History.recoveredAtMs`. */
+  readonly recoveredAtMs?: number | undefined;
+  /** What this server gave up when it learned of a recovery that it had missed. Only super users get the texts. */
+  readonly lost?: LostChanges | undefined;
   /** Why the catalog is frozen, or why the last copy has failed. */
   readonly problem?: string | undefined;
   /** Topics that the catalog no longer has on this set. Their messages are kept. */
@@ -30,13 +41,16 @@ export interface CatalogStatus {
 export interface Adoption {
   /** The master whose copy becomes the catalog; undefined for the home's own. */
   readonly source?: string | undefined;
-  /** The stamps of all servers, which the catalog then supersedes. */
+  /** The stamps of other servers, which the catalog then includes. */
   readonly stamps: readonly Stamp[];
+  /** Set for a recovery, which also supersedes the copies of servers that are away. */
+  readonly recoveredAtMs?: number | undefined;
 }
 
-export function adoptionFromJson({ source, stamps }: JsonObject): Adoption {
+export function adoptionFromJson({ source, stamps, recoveredAtMs }: JsonObject): Adoption {
   return {
     source: asText(source),
+    recoveredAtMs: typeof recoveredAtMs === "number" ? recoveredAtMs : undefined,
     stamps: asArray(stamps).map(asObject).map(({ term, counter }) => ({
       term: asText(term, ""),
       counter: asInteger(counter, 0),
@@ -44,6 +58,8 @@ export function adoptionFromJson({ source, stamps }: JsonObject): Adoption {
   };
 }
 
+/** In COMPARE_CATALOG: the address of the broker whose copy would replace that of the server. */
+export const SOURCE_FIELD = "source";
 /** Asks GET_CATALOG_STATUS to look for closed topics. */
 export const WITH_TOPICS_FIELD = "withTopics";
 /** In a name server's list of absent brokers: its `catalogSet`. */

@@ -23,7 +23,7 @@ import type { Cell } from "../../command/columns.ts";
 import { confirm } from "../../command/confirm.ts";
 import type { Output } from "../../command/output.ts";
 import { formatMoment } from "../../command/text.ts";
-import { dropFromCatalog } from "../catalog_home.ts";
+import { dropFromCatalog, isInCatalog } from "../catalog_home.ts";
 import { adminCommand, type Context, numberOption, yesOption } from "../command.ts";
 
 const controllerOption = {
@@ -252,7 +252,7 @@ const forget = adminCommand({
     const set = known?.replicas.length ? known : undefined;
     const ids = named.length > 0 ? named : await idsOfOfflineSet(cluster, brokerName, set);
     const home = await homeToTell(cluster, brokerName, set, ids);
-    if (ids.length === 0 && home === undefined) {
+    if (ids.length === 0 && (home === undefined || !await isInCatalog(cluster, home, brokerName))) {
       throw new Error(`no controller knows ${brokerName}, and no name server misses it.`);
     }
     const notice = home === undefined

@@ -7,6 +7,7 @@ import {
   changeCounterOf,
   newestCopyOf,
 } from "../../../admin/catalog/adoption.ts";
+import { comingLosses } from "../../../admin/catalog/losses.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { includes } from "../../../catalog/history.ts";
 import type { ChangeAnswer, StateAnswer } from "../../../catalog/questions.ts";
@@ -68,9 +69,14 @@ export async function handOverCatalog(site: Site, cluster: Cluster): Promise<voi
 /**
  * Recovers a home that is frozen: it was restored, uncleanly elected, or not handed the catalog.
  * @param shared signs as the servers' own user
+ * @param warn is told the changes that other copies lose
  * @returns the set whose copy has become the catalog; undefined if there was no need
  */
-export async function recoverCatalog({ description }: Site, shared: Cluster): Promise<string | undefined> {
+export async function recoverCatalog(
+  { description }: Site,
+  shared: Cluster,
+  warn: (text: string) => void,
+): Promise<string | undefined> {
   if (description.catalogSet === undefined) return;
   const cluster = shared.asking();
   const servers = await catalogServers(cluster, {});
@@ -90,6 +96,7 @@ export async function recoverCatalog({ description }: Site, shared: Cluster): Pr
     one !== home && one.status?.stamp && !includes(history, one.status.stamp)
   );
   const source = newestCopyOf(ahead.length > 0 ? ahead : [home]);
+  for (const text of await comingLosses(servers, source)) warn(text);
   await applyAdoption(cluster, { servers, home, source, joining: [], conflicts: [] });
   return source.name;
 }

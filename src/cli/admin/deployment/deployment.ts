@@ -135,7 +135,7 @@ export class Deployment {
         const rollout = rolloutOn(this.fleet, site, cluster, scope);
         const { running } = rollout;
         await this.#bringUp(rollout);
-        if (command === "restore") await running.withRetries(() => recoverCatalog(site, cluster));
+        if (command === "restore") await this.#recoverCatalog(rollout);
         if (resetsAccounts) {
           await setAdministratorPassword(
             running,
@@ -212,12 +212,17 @@ export class Deployment {
     await this.fleet.out.line(`Moving the catalog to ${catalogSet}`);
     await running.withRetries(() => handOverCatalog(site, cluster));
     await this.#restart(rollout, this.#pending.filter(({ name }) => name === catalogSet));
-    await running.withRetries(() => recoverCatalog(site, cluster));
+    await this.#recoverCatalog(rollout);
+  }
+
+  #recoverCatalog({ running }: Rollout): Promise<string | undefined> {
+    const warn = (text: string) => this.fleet.warn(text);
+    return running.withRetries(() => recoverCatalog(running.site, running.cluster, warn));
   }
 
   /** A survivor that lacks a change of the catalog has frozen it. */
-  async #recoverAfterLoss({ running }: Rollout): Promise<void> {
-    const source = await running.withRetries(() => recoverCatalog(running.site, running.cluster));
+  async #recoverAfterLoss(rollout: Rollout): Promise<void> {
+    const source = await this.#recoverCatalog(rollout);
     if (source === undefined) return;
     this.fleet.warn(
       `the catalog goes on with the copy of ${source}, which may lack the last changes. ` +

@@ -74,6 +74,18 @@ const KINDS = {
     finding: ["has catalogSet, but still keeps its own tables", "已设置 catalogSet，但仍使用自己的表"],
     advice: ["Run `rmq catalog adopt`.", "请执行 `rmq catalog adopt`。"],
   },
+  catalogChangesLost: {
+    state: "problem",
+    subject: ["{server}", "{server}"],
+    finding: [
+      "had {count} {count|change|changes} that a recovery of the catalog has lost: {examples}",
+      "曾有 {count} 项变更在目录恢复时丢失：{examples}",
+    ],
+    advice: [
+      "`rmq catalog status` lists them for a super user. Repeat those that should hold, then run `rmq catalog adopt`.",
+      "超级用户可用 `rmq catalog status` 查看。请重新执行仍需生效的变更，然后执行 `rmq catalog adopt`。",
+    ],
+  },
   topicsClosed: {
     state: "warning",
     subject: ["{server}", "{server}"],
@@ -125,14 +137,19 @@ export async function definitionFindings(shared: Cluster): Promise<DefinitionFin
   return findings;
 }
 
-/** Slaves are left out, because they copy their masters. */
+/** Slaves copy their masters, so only their lost changes count. */
 async function catalogFindings(cluster: Cluster): Promise<DefinitionFinding[]> {
   if (await cluster.catalogSet() === undefined) return [];
   const findings: DefinitionFinding[] = [];
   for (const { status, ...member } of await catalogServers(cluster, {}).catch(() => [])) {
-    if (status === undefined || member.id !== MASTER_ID) continue;
-    const { state, problem, closedTopics } = status;
+    if (status === undefined) continue;
+    const { state, problem, closedTopics, lost } = status;
     const server = printable(memberName(member));
+    if (lost !== undefined) {
+      const examples = printable(lost.changes.slice(0, MAX_EXAMPLES).join("; ")) || "…";
+      findings.push(found("catalogChangesLost", { server, count: lost.count, examples }));
+    }
+    if (member.id !== MASTER_ID) continue;
     if (state === "apart") findings.push(found("catalogNotAdopted", { server }));
     else if (state !== "current" || problem !== undefined) {
       findings.push(

@@ -169,7 +169,7 @@ test("a home adopts the newest copy of a master if it is frozen, or if another h
       [SLAVE_A]: status("broker-a", "current", 99),
       [MASTER_B]: ofHome,
     });
-    await recoverCatalog(site, cluster);
+    await recoverCatalog(site, cluster, () => {});
     return changes;
   };
   const adoption = (source: string) => [`${MASTER_B} adopts ${source}`, `${MASTER_A} adopts the home's`];
@@ -187,7 +187,7 @@ test("the catalog is not recovered while a master, which may have the newest cop
   for (const registered of [REGISTERED, { ...REGISTERED, "broker-a": { 2: SLAVE_A } }]) {
     const { cluster, changes } = clusterWith(statuses, { registered });
     await assert.rejects(
-      recoverCatalog(siteOf("broker-b"), cluster),
+      recoverCatalog(siteOf("broker-b"), cluster, assert.fail),
       /the master of broker-a does not answer/,
     );
     assert.deepEqual(changes, []);
