@@ -222,6 +222,13 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.topic }} were deleted before {{ $labels.consumer_group }} had consumed them"
           description: "rmq doctor shows how many. Have them sent again or restore a backup, and raise fileReservedTime or add disk space."
+      - alert: RmqWaitingMessagesDeleted
+        # Fires for a day after the last loss, or until the topic is deleted.
+        expr: max by (cluster, topic) (rmq_topic_symptom{symptom="waitingDeleted"})
+        labels: { severity: critical }
+        annotations:
+          summary: "Delayed, timed or transactional messages of {{ $labels.topic }} were deleted before their delivery"
+          description: "rmq doctor shows how many. Have them sent again, and add disk space or raise fileReservedTime."
       - alert: RmqMqttSubscriptionsPaused
         expr: rmq_mqtt_paused_subscriptions > 0
         for: 5m

@@ -10,6 +10,7 @@ import { noteStartSinceRestore, SetCopy } from "./catalog/set_copy.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
 import { Leftovers } from "./copies/leftovers.ts";
+import { WaitingRescue } from "./copies/waiting_rescue.ts";
 import { openDedup } from "./dedup/open.ts";
 import { openDurability } from "./durability/open.ts";
 import { appendTargets, openRole, type Role } from "./replication/acting_master/open.ts";
@@ -65,6 +66,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
 
   // The store and the tables, which must agree with each other before anything else opens.
   const { store, topics, markRecovered } = await openStoreAndTopics(context);
+  const resumeDeletion = store.pauseDeletion();
   // Only its role tells a member of a controlled set which files it may delete early.
   if (options.join !== undefined) store.limitForcedDeletion(() => 0);
   const groups = openGroups(context);
@@ -271,6 +273,20 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     lacksAccessLease: access.lacksAccessLease,
     catalogObstacle: access.catalogObstacle,
   });
+  const rescue = new WaitingRescue({
+    clock,
+    store,
+    topics,
+    deletedTopics,
+    delay,
+    timers,
+    transactions: transactions.transactions,
+    isHandedOver: mirrors.isHandedOver,
+    isCopy: () => replicaSet.isCopy,
+    onLost: (losses, isEarly) => health.deleted.countWaiting(losses, isEarly),
+  });
+  onStop(() => rescue.stop());
+  resumeDeletion();
   const fastPuts = new FastPuts({
     settings,
     clock,

@@ -29,6 +29,7 @@ import {
   type DeletionWatcher,
   type EncodedMessage,
   type EncodedParts,
+  type LogFileWatcher,
   type MessageDraft,
   StoreCorruptError,
   StoreRefusedError,
@@ -367,6 +368,17 @@ export class MessageStore extends StoreReads {
   /** See `hangingSync`. */
   get hangingSync(): string | undefined {
     return hangingSync(this.#parts.flusher);
+  }
+
+  watchLogFiles(watcher: LogFileWatcher): void {
+    this.#parts.expiry.watcher = watcher;
+  }
+
+  /** Keeps all log files, as while a broker opens the parts that watch them. @returns a function that ends this */
+  pauseDeletion(): () => void {
+    const { expiry } = this.#parts;
+    expiry.isPaused = true;
+    return () => void (expiry.isPaused = false);
   }
 
   /** See `StoreParts.firstDelayedOffset`. */

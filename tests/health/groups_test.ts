@@ -312,3 +312,19 @@ fault("messages are deleted for space before a group has consumed them", {
   );
   disk.usedPercent = 10;
 });
+
+fault("delayed messages are deleted for space before they are due", {
+  codes: ["topicLostWaiting"],
+  cause: /orders:? lost 1 delayed, timed or transactional message before delivery; broker-a deleted/,
+  remedy: /Have them sent again/,
+  alert: "RmqWaitingMessagesDeleted",
+}, async (site, isHealthy) => {
+  const { disk, store } = await site.broker("broker-a", ...CLEANS_SOON, "deleteCommitLogFilesInterval=1");
+  await site.topic("orders");
+  await site.rmq.ok("message", "send", "orders", "x", "--delay", "1h");
+  await site.send("orders", 3, "x".repeat(LOG_FILE_BYTES * 0.4));
+  await isHealthy();
+  disk.usedPercent = 87;
+  await eventually(async () => readdirSync(join(store, "commitlog")).length === 1);
+  disk.usedPercent = 10;
+});

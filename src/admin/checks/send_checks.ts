@@ -23,8 +23,9 @@ export async function sendChecks(
     const isReadOnly = some.some(({ kind }) => kind === "readOnly") &&
       await isReadOnlyEverywhere(cluster, topic);
     return [
+      ...lossChecks(some.filter(({ kind }) => kind === "waitingDeleted")),
       ...isReadOnly ? [clusterFinding("topicReadOnly", { topic: printable(topic) })] : [],
-      ...refusalChecks(some.filter(({ kind }) => kind !== "readOnly")),
+      ...refusalChecks(some.filter(({ kind }) => kind === "sendsRefused" || kind === "someSendsRefused")),
     ];
   });
   return [...proxyChecks(reports), ...ofTopics.flat()];
@@ -38,6 +39,13 @@ function isReadOnlyEverywhere(cluster: Cluster, topic: string): Promise<boolean>
         false,
     () => false,
   );
+}
+
+function lossChecks(seen: readonly Seen[]): ClusterFinding[] {
+  if (seen.length === 0) return [];
+  const { topic, broker, ageMs } = seen.reduce((latest, one) => one.ageMs < latest.ageMs ? one : latest);
+  const count = seen.reduce((sum, { count }) => sum + count, 0);
+  return [clusterFinding("topicLostWaiting", { topic: printable(topic), broker, count, ageMs })];
 }
 
 function refusalChecks(seen: readonly Seen[]): ClusterFinding[] {

@@ -23,6 +23,18 @@ const SILENCED = {
 
 /** The worst first; a topic's first finding is the headline of its problem. */
 export const TOPIC_KINDS = {
+  topicLostWaiting: {
+    state: "problem",
+    subject,
+    finding: [
+      "lost {count:count} delayed, timed or transactional {count|message|messages} before delivery; {broker} deleted the log file {ageMs:time} ago",
+      "丢失了 {count:count} 条尚未投递的延迟、定时或事务消息：{broker} 已于 {ageMs:time}前删除其日志文件",
+    ],
+    advice: [
+      "Have them sent again. If the disk was nearly full, add space, or set cleanFileForciblyEnable=false to reject sends instead. Otherwise raise fileReservedTime.",
+      "请重新发送这些消息。若当时磁盘将满，请扩容磁盘，或设置 cleanFileForciblyEnable=false 改为拒绝写入；否则请调大 fileReservedTime。",
+    ],
+  },
   topicReadOnly: {
     state: "problem",
     subject,

@@ -2,18 +2,21 @@
 /**
  * Counts and logs, per group, the messages that were deleted before the group had finished them. The counts are
  * kept in `rmq/deleted_unread.json`, and go with the group. Messages that its filter would have skipped count too.
+ * Delayed, timed and half messages that never reached their topic are counted for that topic, and go with it.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { printable } from "../../base/text/printable.ts";
-import type { GroupSymptom } from "../../protocol/bodies/broker_health.ts";
+import type { GroupSymptom, TopicSymptom } from "../../protocol/bodies/broker_health.ts";
 import { asArray, asInteger, asObject, asText } from "../../protocol/bodies/json_fields.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
+import { parentOrSelf } from "../../protocol/lite.ts";
 import { ALL_MQTT_SESSIONS, mqttNameOf, type SubscriberLoss } from "../../protocol/mqtt_groups.ts";
 import { RESERVE_TIME } from "../../protocol/retention.ts";
 import type { BrokerContext } from "../context.ts";
+import type { WaitingLoss } from "../copies/waiting_rescue.ts";
 import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 import { positionOf, positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import { isStillSubscribed } from "../offsets/admin_offset.ts";
@@ -24,6 +27,8 @@ const logger = getLogger(["rmq", "broker"]);
 /** How long a loss stays a symptom. Deletions that are less than this apart are reported as one loss. */
 const REPORTED_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
+/** The group of a loss that concerns all consumers of its topic. */
+const NO_GROUP = "";
 
 export interface Loss extends GroupTopic {
   readonly cause: "expired" | "deletedForSpace";
@@ -68,9 +73,30 @@ export class DeletedUnread {
   }
 
   losses(): Loss[] {
-    for (const [key, { group, lastMs }] of this.#losses) {
+    return this.#kept().filter(({ group }) => group !== NO_GROUP);
+  }
+
+  /** The messages that were deleted before they had reached their topic. */
+  waitingLosses(): Loss[] {
+    return this.#kept().filter(({ group }) => group === NO_GROUP);
+  }
+
+  countWaiting(losses: readonly WaitingLoss[], isEarly: boolean): void {
+    for (const { origin, group = NO_GROUP, count } of losses) {
+      this.#record({ group, topic: parentOrSelf(origin), count }, isEarly ? "deletedForSpace" : "expired");
+    }
+    if (losses.length > 0) this.#saveSoon();
+  }
+
+  #saveSoon(): void {
+    if (!this.#isStopped) this.#options.file.writeSoon(() => ({ losses: this.#kept() }));
+  }
+
+  #kept(): Loss[] {
+    for (const [key, { group, topic, lastMs }] of this.#losses) {
       // An MQTT share is in no table.
       const isKept = this.#options.groups.table.groups.has(group) || group === ALL_MQTT_SESSIONS ||
+        (group === NO_GROUP && this.#options.topics.has(topic)) ||
         (mqttNameOf(group) !== undefined && this.#options.clock.nowMs() - lastMs < REPORTED_MS);
       if (!isKept) this.#losses.delete(key);
     }
@@ -92,6 +118,16 @@ export class DeletedUnread {
       count: ofSessions.reduce((sum, { count }) => sum + count, 0),
       ageMs: Math.min(...ofSessions.map(({ ageMs }) => ageMs)),
     }];
+  }
+
+  topicSymptoms(): TopicSymptom[] {
+    const nowMs = this.#options.clock.nowMs();
+    const recent = this.waitingLosses().filter(({ lastMs }) => nowMs - lastMs < REPORTED_MS);
+    return Array.from(Map.groupBy(recent, ({ topic }) => topic), ([topic, some]) => {
+      const count = some.reduce((sum, { recentCount }) => sum + recentCount, 0);
+      const ageMs = Math.max(0, nowMs - Math.max(...some.map(({ lastMs }) => lastMs)));
+      return { kind: "waitingDeleted", topic, count, totalCount: count, ageMs };
+    });
   }
 
   async stop(): Promise<void> {
@@ -117,7 +153,7 @@ export class DeletedUnread {
     ofMqtt: readonly SubscriberLoss[],
     cause: Loss["cause"],
   ): Promise<void> {
-    const { clock, file } = this.#options;
+    const { clock } = this.#options;
     const lost = new Map<string, SubscriberLoss>();
     const add = (row: GroupTopic, count: number) => {
       if (count > 0) lost.set(keyOf(row), { ...row, count: count + (lost.get(keyOf(row))?.count ?? 0) });
@@ -127,12 +163,12 @@ export class DeletedUnread {
     });
     for (const { count, ...row } of ofMqtt) add(row, count);
     await eachSliced(clock, lost.values(), (one) => this.#record(one, cause));
-    if (lost.size > 0 && !this.#isStopped) file.writeSoon(() => ({ losses: this.losses() }));
+    if (lost.size > 0) this.#saveSoon();
   }
 
   /** For a topic's own retention. What a consumer already has does not count, because it may still finish it. */
   #countExpired(topic: string, queueId: number, fromOffset: number, endOffset: number): void {
-    const { offsets, groups, clients, isCopy, file } = this.#options;
+    const { offsets, groups, clients, isCopy } = this.#options;
     if (this.#isStopped || isCopy()) return;
     for (const group of new Set(offsets.groupsOf(topic).map(groupOfName))) {
       if (
@@ -143,7 +179,7 @@ export class DeletedUnread {
         Math.max(fromOffset, positionOf(this.#options, { topic, group, queueId }).next);
       if (count <= 0) continue;
       this.#record({ group, topic: reportedTopic({ group, topic }), count }, "expired");
-      file.writeSoon(() => ({ losses: this.losses() }));
+      this.#saveSoon();
     }
   }
 
@@ -162,7 +198,8 @@ export class DeletedUnread {
     const key = `${cause} ${keyOf({ group, topic })}`;
     const known = this.#losses.get(key);
     const lastMs = this.#options.clock.nowMs();
-    const hasRetention = cause === "expired" && this.#options.store.retention.rules.msOf(topic) !== undefined;
+    const hasRetention = cause === "expired" && group !== NO_GROUP &&
+      this.#options.store.retention.rules.msOf(topic) !== undefined;
     const how = cause === "expired"
       ? `expired (${hasRetention ? RESERVE_TIME : "fileReservedTime"})`
       : "were deleted because the disk is nearly full (diskSpaceCleanForciblyRatio)";
@@ -175,6 +212,11 @@ export class DeletedUnread {
         `{count} messages ${how} before MQTT sessions had consumed them, such as {example}`,
         details,
       );
+    } else if (group === NO_GROUP) {
+      logger.error(`{count} delayed, timed or half messages of {topic} ${how} while they waited`, {
+        count,
+        topic,
+      });
     } else if (isLogged) {
       const details = { count, topic, group };
       logger.error(`{count} messages of {topic} ${how} before the group {group} had consumed them`, details);

@@ -153,9 +153,10 @@ export class Health {
     return this.#allSymptoms().filter((one) => this.#silencedGroup(one) === undefined);
   }
 
-  /** Like `symptoms`, for topics. */
+  /** Like `symptoms`, for topics. A topic's silence is about its sends, and hides no loss. */
   topicSymptoms(): TopicSymptom[] {
-    return this.groups.latest.topicSymptoms.filter((one) => this.#silencedTopic(one) === undefined);
+    const ofSends = this.groups.latest.topicSymptoms.filter((one) => this.#silencedTopic(one) === undefined);
+    return [...this.deleted.topicSymptoms(), ...ofSends];
   }
 
   #allSymptoms(): GroupSymptom[] {

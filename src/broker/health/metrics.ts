@@ -29,7 +29,7 @@ function brokerFamilies(health: Health, parts: HealthParts): Family[] {
     }),
     gauges(
       "rmq_topic_symptom",
-      "1 for each thing that is wrong with the sends to a topic",
+      "1 for each thing that is wrong with the sends to a topic, or their delivery",
       () =>
         health.topicSymptoms().map(({ kind: symptom, topic }) => ({ labels: { topic, symptom }, value: 1 })),
     ),
@@ -122,6 +122,15 @@ function groupFamilies(health: Health, { clock, groups, replicaSet }: HealthPart
       samples: () =>
         health.deleted.losses().map(({ group: consumer_group, topic, cause, totalCount }) => (
           { labels: { consumer_group, topic, cause }, value: totalCount }
+        )),
+    },
+    {
+      name: "rmq_topic_deleted_waiting_messages_total",
+      help: "Delayed, timed and half messages that expired or were deleted for space while they waited",
+      type: "counter",
+      samples: () =>
+        health.deleted.waitingLosses().map(({ topic, cause, totalCount }) => (
+          { labels: { topic, cause }, value: totalCount }
         )),
     },
     gauges(

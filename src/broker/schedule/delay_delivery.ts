@@ -160,6 +160,11 @@ export class DelayDelivery {
     return Math.min(...entries.map((entry) => entry?.physicalOffset ?? Infinity));
   }
 
+  /** Whether the copy of a message of the schedule topic is appended, or the message is skipped. */
+  hasPassed(queueId: number, queueOffset: number): boolean {
+    return queueOffset < this.#levels[queueId].nextOffset;
+  }
+
   /** The table as it is saved and sent to slaves. */
   toJson(): unknown {
     return this.#tableOf(this.#offsets());
@@ -281,6 +286,10 @@ class Level {
     this.#watch = options.unreadable.watch();
   }
 
+  get nextOffset(): number {
+    return this.#nextOffset;
+  }
+
   start(): void {
     this.#isStopped = false;
   }
@@ -318,6 +327,10 @@ class Level {
     const queueId = this.level - 1;
     const minOffset = store.minOffset(SCHEDULE_TOPIC, queueId);
     if (this.#nextOffset < minOffset) {
+      logger.warn("delay level {level}: skipping {count} messages whose log files are deleted", {
+        level: this.level,
+        count: minOffset - this.#nextOffset,
+      });
       this.offset = minOffset;
       this.#nextOffset = minOffset;
     }

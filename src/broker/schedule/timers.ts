@@ -206,13 +206,18 @@ export class Timers {
   }
 
   /** See `PendingTimers.unitsOf`. Empty on a slave. */
-  *unitsInWheel(topicHash: number, beforeMs: () => number): Generator<TimerUnit | undefined> {
-    const wheel = this.#wheel;
-    if (wheel === undefined) return;
-    for (const unit of wheel.pending.unitsOf(topicHash, beforeMs)) {
-      yield unit;
-      if (wheel.isStopped) return;
-    }
+  unitsInWheel(topicHash: number, beforeMs: () => number): Iterable<TimerUnit | undefined> {
+    return this.#wheel?.untilStopped(this.#wheel.pending.unitsOf(topicHash, beforeMs)) ?? [];
+  }
+
+  /** See `PendingTimers.units`. Empty on a slave. */
+  allUnitsInWheel(): Iterable<TimerUnit | undefined> {
+    return this.#wheel?.untilStopped(this.#wheel.pending.units()) ?? [];
+  }
+
+  /** Whether the messages of a slot are delivered or rolled. */
+  hasPassed(slotTimeMs: number): boolean {
+    return slotTimeMs < (this.#wheel?.pending.readTimeMs ?? 0);
   }
 
   /** The first offset of the timer topic, from `queueOffset` on, whose message may not be delivered yet. */
@@ -342,8 +347,13 @@ class RunningWheel {
     });
   }
 
-  get isStopped(): boolean {
-    return this.#isStopped;
+  /** The files of a stopped wheel are closed. */
+  *untilStopped<T>(units: Iterable<T>): Generator<T> {
+    if (this.#isStopped) return;
+    for (const unit of units) {
+      yield unit;
+      if (this.#isStopped) return;
+    }
   }
 
   start(): void {

@@ -93,7 +93,13 @@ export const CONCERN_OF: Readonly<Record<SymptomKind, Concern>> = {
   sessionsMissed: "losses",
 };
 
-const TOPIC_SYMPTOM_KINDS = ["sendsRefused", "someSendsRefused", "readOnly"] as const;
+const TOPIC_SYMPTOM_KINDS = [
+  "sendsRefused",
+  "someSendsRefused",
+  "readOnly",
+  /** Delayed, timed or half messages were deleted while they waited. `count` of them, the latest `ageMs` ago. */
+  "waitingDeleted",
+] as const;
 
 /** Something that is wrong with the sends to a topic at one broker. */
 export interface TopicSymptom {

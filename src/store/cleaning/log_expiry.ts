@@ -9,7 +9,7 @@ import type { MessageIndex } from "../index/message_index.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import type { Refusal } from "../log/refusal.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import type { BeginDeletion, EndDeletion } from "../types.ts";
+import type { BeginDeletion, EndDeletion, LogFileWatcher } from "../types.ts";
 import { Cleaner, type CleanOptions } from "./cleaner.ts";
 import type { DiskCheck, DiskSpace } from "./disk_space.ts";
 
@@ -41,6 +41,9 @@ export interface LogExpiryOptions {
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
   readonly cleaner: Cleaner;
+  watcher: LogFileWatcher = async () => () => {};
+  /** No file is deleted meanwhile, but a full disk still rejects appends. */
+  isPaused = false;
   #queuesAreTrimmed = true;
   #isDeleting = false;
 
@@ -65,6 +68,7 @@ export class LogExpiry {
     const { log, beginDeletion, keepsOldFiles, keepOldestFile } = this.#options;
     let state = disk.check();
     this.#refuseIfFull(state);
+    if (this.isPaused) return;
     // Inodes or a quota can be used up while the disk has bytes left.
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
     if (!this.cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
@@ -80,6 +84,7 @@ export class LogExpiry {
         await end(isEarly);
       }
     };
+    let tellWatcher = () => {};
     const announce = async (isEarly: boolean) => {
       if (!log.lacksOldestFile && keepsOldFiles()) {
         // The tier may be waiting to delete, and would then never take the file.
@@ -88,6 +93,8 @@ export class LogExpiry {
       }
       deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
       deletion.isEarly ||= isEarly;
+      const onDeleted = await this.watcher(log.minOffset + log.fileBytes);
+      tellWatcher = () => onDeleted(isEarly);
     };
     this.#isDeleting = true;
     try {
@@ -101,6 +108,7 @@ export class LogExpiry {
         )
       ) {
         deleted++;
+        tellWatcher();
         this.#reportIfNotUploaded();
         await sleep(clock, deletePauseMs);
         // Stop deleting unexpired files as soon as there is enough space.

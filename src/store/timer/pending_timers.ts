@@ -16,7 +16,7 @@ import { getLogger } from "@logtape/logtape";
 import { type Files, isSpaceError, lacksDescriptors } from "../files/files.ts";
 import { StoreCorruptError } from "../types.ts";
 import { TimerCheckpoint, type TimerCheckpointValues } from "./timer_checkpoint.ts";
-import { TimerLog } from "./timer_log.ts";
+import { type PlacedUnit, TimerLog } from "./timer_log.ts";
 import { type TimerUnit, UNIT_BYTES, UnitMagic } from "./timer_unit.ts";
 import { isEmptied, type Slot, TimerWheel } from "./timer_wheel.ts";
 import { TopicUnits } from "./topic_units.ts";
@@ -276,9 +276,18 @@ export class PendingTimers {
   }
 
   /** The undelivered units among those of `TopicUnits.find`. Between two steps, the files may change. */
-  *unitsOf(topicHash: number, beforeMs: () => number): Generator<TimerUnit | undefined> {
+  unitsOf(topicHash: number, beforeMs: () => number): Generator<TimerUnit | undefined> {
+    return this.#undelivered(this.#topicUnits.find(topicHash, this.#readTimeMs, beforeMs));
+  }
+
+  /** Like `unitsOf`, for all topics, in the order of their messages in the CommitLog. */
+  units(): Generator<TimerUnit | undefined> {
+    return this.#undelivered(this.#topicUnits.all(this.#readTimeMs));
+  }
+
+  *#undelivered(found: Iterable<PlacedUnit | undefined>): Generator<TimerUnit | undefined> {
     const topicUnits = this.#topicUnits;
-    for (const placed of topicUnits.find(topicHash, this.#readTimeMs, beforeMs)) {
+    for (const placed of found) {
       const slot = placed && this.slot(this.#momentOf(placed.unit.slotTimeMs));
       // After the clock was set back, a slot is used a second time.
       yield slot !== undefined && placed!.position >= slot.firstPosition ? placed!.unit : undefined;

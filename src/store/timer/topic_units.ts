@@ -62,14 +62,7 @@ export class TopicUnits {
    * Yields undefined after each read, where a caller may pause. @throws I/O errors
    */
   *find(topicHash: number, fromMs: number, beforeMs: () => number): Generator<PlacedUnit | undefined> {
-    while (this.#unreadPosition < this.#unreadEnd) {
-      const { units, nextPosition } = this.#log.readBlock(this.#unreadPosition, this.#unreadEnd);
-      if (units.some(({ unit }) => unit.slotTimeMs >= fromMs)) {
-        for (const { position, unit } of units) this.add(position, unit, unit.slotTimeMs);
-      }
-      this.#unreadPosition = nextPosition;
-      yield undefined;
-    }
+    yield* this.#readEarlier(fromMs);
     const bucket = bucketOf(topicHash);
     const stretches = this.#stretches.filter(({ lastSlotMs }) => lastSlotMs[bucket] >= fromMs)
       .sort((a, b) => a.firstDueMs[bucket] - b.firstDueMs[bucket]);
@@ -81,6 +74,28 @@ export class TopicUnits {
       for (const placed of own) {
         if (placed.unit.slotTimeMs < beforeMs()) yield placed;
       }
+      yield undefined;
+    }
+  }
+
+  /** Like `find`, for all topics and due times, in the order of the log. */
+  *all(fromMs: number): Generator<PlacedUnit | undefined> {
+    yield* this.#readEarlier(fromMs);
+    const stretches = this.#stretches.filter(({ lastSlotMs }) => lastSlotMs.some((ms) => ms >= fromMs))
+      .sort((a, b) => a.start - b.start);
+    for (const { start, end } of stretches) {
+      yield* this.#log.readBlock(start, end).units.filter(({ unit }) => unit.slotTimeMs >= fromMs);
+      yield undefined;
+    }
+  }
+
+  *#readEarlier(fromMs: number): Generator<undefined> {
+    while (this.#unreadPosition < this.#unreadEnd) {
+      const { units, nextPosition } = this.#log.readBlock(this.#unreadPosition, this.#unreadEnd);
+      if (units.some(({ unit }) => unit.slotTimeMs >= fromMs)) {
+        for (const { position, unit } of units) this.add(position, unit, unit.slotTimeMs);
+      }
+      this.#unreadPosition = nextPosition;
       yield undefined;
     }
   }

@@ -58,7 +58,7 @@ async function replaying(cleanup: AsyncDisposableStack) {
   await eventually(async () => await client.stayAt(1) === 0);
   assert.equal(await client.pull(0), 1);
   const isRetryPassed = async () => await offsetIn("%RETRY%g_T") === "1";
-  return { client, connect, send, isRetryPassed };
+  return { broker, pass, client, connect, send, isRetryPassed };
 }
 
 test("a stale commit ends no replay, so the next consumer gets the retries", async () => {
@@ -84,4 +84,22 @@ test("a replay in a quiet queue ends once its consumer has stayed for five minut
   assert.equal(await client.stayAt(1, 30_000, 9), 1);
   assert.equal(await isRetryPassed(), false);
   await eventually(async () => await client.stayAt(1, 30_000) === 1 && await isRetryPassed());
+});
+
+test("a retry becomes a dead letter if its original expires during the replay", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const { broker, pass, client, send, isRetryPassed } = await replaying(cleanup);
+  const offsetOf = async (code: number, topic: string) =>
+    (await broker.ask({ code, fields: { topic, queueId: "0" } }))!.fields!.offset;
+  const topic = { topic: "T", defaultTopic: "TBW102", readQueueNums: "4", writeQueueNums: "4", perm: "6" };
+  const fields = { ...topic, topicFilterType: "SINGLE_TAG", attributes: "+reserve.time=1m" };
+  await broker.ask({ code: RequestCode.UPDATE_AND_CREATE_TOPIC, fields });
+  await eventually(async () => {
+    await pass(10_000);
+    return await offsetOf(RequestCode.GET_MIN_OFFSET, "T") === "1";
+  });
+  await send();
+  assert.equal(await client.pull(1), 2);
+  await eventually(async () => await client.stayAt(2) === 2 && await isRetryPassed());
+  assert.equal(await offsetOf(RequestCode.GET_MAX_OFFSET, "%DLQ%g"), "1");
 });
