@@ -10,11 +10,10 @@ import { Property, PropertyText } from "../../protocol/message/properties.ts";
 import { emptyFrame, type MessageRecord } from "../../protocol/message/record.ts";
 import { mapRecords, requireFrame, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
-import { SysFlag } from "../../protocol/message/sys_flag.ts";
-import { messageExpiryOf } from "../../protocol/message/time_to_live.ts";
 import { RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { GetResult } from "../../store/types.ts";
+import { leaseExpiryOf } from "./cursors/expiries.ts";
 import { type Lease, type Leased, NO_KEY } from "./cursors/lease.ts";
 import type { Offer, Selection } from "./cursors/selection.ts";
 import type { PopQuery } from "./popped.ts";
@@ -173,11 +172,7 @@ export class Taking {
       const wasSilent = isRetryTopic(this.#topic) && properties.has(Property.UNANSWERED);
       return { offset, key: NO_KEY, earlierCount: record.reconsumeTimes, wasSilent, expiryMs: undefined };
     }
-    const { clock } = this.#options;
-    const expiryMs = (record.sysFlag & SysFlag.EXPIRES) === 0
-      ? undefined
-      // +1 ms, so that the store finds the message expired when the lease has ended.
-      : clock.monotonicMs() + messageExpiryOf(properties, record) - clock.nowMs() + 1;
+    const expiryMs = leaseExpiryOf(record, this.#options.clock);
     const key = order === "KEY" ? this.#keyOf(properties) : NO_KEY;
     return { offset, key, earlierCount: 0, wasSilent: false, expiryMs };
   }

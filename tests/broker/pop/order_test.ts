@@ -178,6 +178,26 @@ test("a leased message that is beyond its retention does not block its key", asy
   await parts.close();
 });
 
+test("after a restart, a message whose consumer renews its lease blocks its key only until it expires", async () => {
+  let parts = await broker();
+  await parts.send("T", ["a1"], { __SHARDINGKEY: "a", TTL_MS: "8000" });
+  await send(parts, ["a2"]);
+  const header = { ...BY_KEY, maxMsgNums: "1", renewed: "true" };
+  const { messages: [held] } = await pop(parts, header);
+  parts = await killed(parts);
+  const shownLater = async () => {
+    await parts.pass(3 * SECOND);
+    await parts.changeInvisibleTime(held, 60 * SECOND);
+    return (await pop(parts, header)).shown;
+  };
+  assert.deepEqual(await shownLater(), []);
+  parts = await killed(parts);
+  const { retention } = parts.parts.store;
+  retention.rules = { ...retention.rules, isDelivered: () => true };
+  assert.deepEqual([await shownLater(), await shownLater()], [[], ["a2"]]);
+  await parts.close();
+});
+
 test("waiting messages take nothing from other groups, and have a limit of their own", async () => {
   const parts = await PopParts.open({ pairs: ["maxPendingMessages=100"] });
   parts.parts.settings = { ...parts.parts.settings, maxWaitingMessages: 450 };

@@ -42,6 +42,7 @@ import {
   writeStart,
   writeState,
 } from "./entries.ts";
+import { restoreExpiries } from "./expiries.ts";
 import { PendingOffsetCommits } from "./pending_offset_commits.ts";
 import { exceptionFor, isRowExcepted, type Scope, UnflushedResets } from "./moves.ts";
 
@@ -537,6 +538,7 @@ export class Cursors implements OffsetMoves {
     const { topic, group, queueId } = cursor;
     if (!this.#isOfSameMessages(cursor)) return this.#move(cursor, () => this.#drop(cursor));
     this.#finishCopied(cursor, lastBatchOffset);
+    this.#restoreExpiries(cursor);
     const committed = offsets.query(group, topic, queueId);
     // In a classic set, a higher offset is the work of an acting master. In a controlled one, it predates a reset.
     if (committed > cursor.floor && !isControlled) this.raise(cursor, committed);
@@ -557,6 +559,20 @@ export class Cursors implements OffsetMoves {
     } catch (error) {
       const { topic, group } = cursor;
       logger.warn("{group} may get retries of {topic} twice: {error}", { group, topic, error });
+    }
+  }
+
+  #restoreExpiries(cursor: Cursor): void {
+    const { log, clock } = this.#options;
+    try {
+      restoreExpiries(log, cursor, clock);
+    } catch (error) {
+      const { topic, group } = cursor;
+      logger.warn("expired messages of {topic} may block their keys for {group}: {error}", {
+        group,
+        topic,
+        error,
+      });
     }
   }
 

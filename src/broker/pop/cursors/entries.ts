@@ -17,6 +17,7 @@ import { MalformedError } from "../../../protocol/header.ts";
 import type { EntryReader, EntryWriter } from "../../state/journal_entries.ts";
 import type { BatchPlace } from "../../state/state_journal.ts";
 import type { Cursor } from "./cursor.ts";
+import { UNREAD_EXPIRY } from "./expiries.ts";
 import { dueMsOf, type Lease, type Leased, NO_TOKEN, waitingLease } from "./lease.ts";
 import type { CursorTable } from "./cursor_table.ts";
 
@@ -28,6 +29,7 @@ const LeaseFlag = {
   SAME_ATTEMPT_ID: 4,
   AWAITS_REPORT: 8,
   LAST: 16,
+  EXPIRES: 32,
 } as const;
 const END_OF_LEASES = 0;
 
@@ -76,6 +78,7 @@ function writeLease(writer: EntryWriter, lease: Lease, last: Lease | undefined, 
   let flags = lease.isSuspended ? LeaseFlag.SUSPENDED : 0;
   if (lease.awaitsReport) flags |= LeaseFlag.AWAITS_REPORT;
   if (lease.isLast) flags |= LeaseFlag.LAST;
+  if (lease.expiryMs !== undefined) flags |= LeaseFlag.EXPIRES;
   if (attemptId !== undefined) {
     flags |= attemptId === last?.attemptId ? LeaseFlag.SAME_ATTEMPT_ID : LeaseFlag.NEW_ATTEMPT_ID;
   }
@@ -181,6 +184,7 @@ export class Replay {
       isSuspended: (flags & LeaseFlag.SUSPENDED) !== 0,
       awaitsReport: (flags & LeaseFlag.AWAITS_REPORT) !== 0,
       isLast: (flags & LeaseFlag.LAST) !== 0,
+      expiryMs: (flags & LeaseFlag.EXPIRES) === 0 ? undefined : UNREAD_EXPIRY,
       key,
       attemptId: (flags & LeaseFlag.NEW_ATTEMPT_ID) !== 0 ? reader.text() : sameId,
       renewalMs,

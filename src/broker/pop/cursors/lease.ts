@@ -29,8 +29,8 @@ export interface Lease {
   readonly isAtLimit?: boolean;
   /** The message has come alone for its last attempt, or its consumer has reported that attempt as failed. */
   readonly isLast?: boolean;
-  /** When the time to live of an ordered message ends, and the lease with it. The journal does not keep it. */
-  readonly expiryMs?: number;
+  /** When the time to live of an ordered message ends, and the lease with it. See `expiries.ts`. */
+  readonly expiryMs?: number | undefined;
   /** The journal does not keep it. */
   readonly holder?: Holder | undefined;
 }

@@ -12,6 +12,7 @@ import {
   writeStart,
   writeState,
 } from "../../../../src/broker/pop/cursors/entries.ts";
+import { UNREAD_EXPIRY } from "../../../../src/broker/pop/cursors/expiries.ts";
 import { waitingLease } from "../../../../src/broker/pop/cursors/lease.ts";
 import { EntryReader, EntryWriter } from "../../../../src/broker/state/journal_entries.ts";
 import { cursorWith, lease } from "./leases.ts";
@@ -53,12 +54,12 @@ test("entries keep their stored form", () => {
 });
 
 test("a replay restores each part of a lease", () => {
-  const plain = { awaitsReport: false, isLast: false };
+  const plain = { awaitsReport: false, isLast: false, expiryMs: undefined };
   const leases = [
     { isSuspended: true, attemptId: "a" },
     { awaitsReport: true, attemptId: "a", attempts: 3 },
     { isLast: true, key: 9 },
-    { attemptId: "b" },
+    { attemptId: "b", expiryMs: UNREAD_EXPIRY },
     { token: 0, attempts: 1 },
     { token: 0, isLast: true },
   ].map((more) => lease({ ...plain, ...more }));
