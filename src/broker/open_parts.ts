@@ -282,7 +282,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     timers,
     transactions: transactions.transactions,
     isHandedOver: mirrors.isHandedOver,
-    isCopy: () => replicaSet.isCopy,
+    isSlave,
     onLost: (losses, isEarly) => health.deleted.countWaiting(losses, isEarly),
   });
   onStop(() => rescue.stop());

@@ -378,7 +378,9 @@ export class MessageStore extends StoreReads {
   pauseDeletion(): () => void {
     const { expiry } = this.#parts;
     expiry.isPaused = true;
-    return () => void (expiry.isPaused = false);
+    return () => {
+      expiry.isPaused = false;
+    };
   }
 
   /** See `StoreParts.firstDelayedOffset`. */

@@ -32,8 +32,8 @@ export interface WaitingLoss extends Origin {
 export interface WaitingRescueOptions extends WaitingSources, Pick<CopyParts, "topics" | "deletedTopics"> {
   readonly clock: Clock;
   readonly isHandedOver: WaitingTest;
-  /** Whether a master has the same messages, and delivers them. */
-  readonly isCopy: () => boolean;
+  /** A slave can't append. Its master has the same messages, and delivers them. */
+  readonly isSlave: boolean;
   readonly onLost: (losses: readonly WaitingLoss[], isEarly: boolean) => void;
 }
 
@@ -63,8 +63,8 @@ export class WaitingRescue {
 
   /** Rejects, so that the file stays, if a retry can't be stored. */
   async #beforeDeletion(endOffset: number): Promise<(isEarly: boolean) => void> {
-    const { store, clock, isCopy, onLost } = this.#options;
-    if (isCopy()) return () => {};
+    const { store, clock, isSlave, onLost } = this.#options;
+    if (isSlave) return () => {};
     const findings: Findings = { losses: new Map(), rechecks: [], rescuedCount: 0 };
     const slices = new Slices(clock);
     for (const search of searchesBefore(this.#options, endOffset)) {
