@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 import { getLogger } from "@logtape/logtape";
 import type { ClosableConnection } from "../access/quotas/quotas.ts";
 import { BufferUsage, clientBuffers } from "../base/memory/client_buffers.ts";
+import { trafficOf } from "../base/runtime/sockets.ts";
 import { type ConnectionListener, Http2Connection } from "../http2/connection.ts";
 import type { RequestHead } from "../http2/request_head.ts";
 import type { Http2Stream } from "../http2/stream.ts";
@@ -112,7 +113,7 @@ export class ServedPeer implements Peer, ConnectionListener {
       library: head && libraryIn(head),
       isSecure: this.isSecure,
       connectedMs: this.#connectedMs,
-      traffic: isShared ? undefined : this.#socket,
+      traffic: isShared ? undefined : trafficOf(this.#socket),
       disconnect: () => this.connection.destroy(),
     }));
   }

@@ -6,6 +6,7 @@ import type { Clock, Timer } from "../base/loop/clock.ts";
 import { garbage } from "../base/memory/garbage.ts";
 import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { systemClock } from "../base/loop/system_clock.ts";
+import { onData } from "../base/runtime/sockets.ts";
 import { ConnectionError, ErrorCode, limitError } from "./errors.ts";
 import { FloodGuard } from "./flood_guard.ts";
 import { type ControlSink, FrameParser } from "./frame_parser.ts";
@@ -91,7 +92,8 @@ export class Http2Connection implements ControlSink {
     this.#sendPreface();
     const onGone = () => this.#onGone();
     socket.on("error", onGone).on("end", onGone).on("close", onGone);
-    socket.on("data", (chunk: Buffer) => this.#receive(chunk)).resume();
+    onData(socket, (chunk) => this.#receive(chunk));
+    socket.resume();
   }
 
   get streamCount(): number {

@@ -3,6 +3,7 @@ import { Buffer } from "node:buffer";
 import type { Writable } from "node:stream";
 import { garbage } from "../base/memory/garbage.ts";
 import { atEndOfTurn } from "../base/loop/turn.ts";
+import { writeAtOnce } from "../base/runtime/sockets.ts";
 import { ByteWriter } from "../remoting/byte_writer.ts";
 import type { ErrorCode } from "./errors.ts";
 import { Flag, FRAME_HEADER_BYTES, FrameType, MAX_PAYLOAD_BYTES } from "./frames.ts";
@@ -71,14 +72,15 @@ export class FrameWriter {
     const last = batch.pieces.length - 1;
     if (last < 0 || !this.#socket.writable) return;
     garbage.onTraffic(batch.byteCount);
-    for (let at = 0; at < last; at++) this.#socket.write(batch.pieces[at]);
-    this.#socket.write(batch.pieces[last], (error) => {
+    for (let at = 0; at < last; at++) writeAtOnce(this.#socket, batch.pieces[at]);
+    const onTaken = (error?: Error | null) => {
       if (error || this.#socket.destroyed) return;
       batch.recycle();
       this.sentBytes += batch.byteCount;
       this.unsentBytes -= batch.byteCount;
       this.#listener.onSent();
-    });
+    };
+    if (writeAtOnce(this.#socket, batch.pieces[last], onTaken)) onTaken();
   };
 
   #begin(type: number, flags: number, id: number, payloadBytes: number): void {

@@ -17,6 +17,7 @@ import { garbage } from "../base/memory/garbage.ts";
 import { mustDeferInput, resumeInputLater } from "../base/loop/bulk_input.ts";
 import { ReceivedBytes } from "../base/memory/received_bytes.ts";
 import { atEndOfTurn } from "../base/loop/turn.ts";
+import { onData, trafficOf } from "../base/runtime/sockets.ts";
 import type { Library } from "../protocol/bodies/connected_clients.ts";
 import { LANGUAGES } from "../protocol/language.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
@@ -190,7 +191,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
     this.local = hostAddress(socket.localAddress ?? "0.0.0.0", socket.localPort ?? 0);
     this.isSecure = options.isSecure ?? false;
     socket.setNoDelay(true);
-    socket.on("data", (chunk: Uint8Array) => this.receive(chunk));
+    onData(socket, (chunk) => this.receive(chunk));
     socket.on("end", () => this.#onEnd());
     socket.on("error", (error) => logger.debug("{peer}: {error}", { peer: this.#peer, error }));
     socket.on("close", () => this.#onSocketClosed());
@@ -205,7 +206,7 @@ export class SocketConnection implements FastPeer, FrameReader, OutputListener, 
   }
 
   get traffic(): Traffic {
-    return this.#socket;
+    return trafficOf(this.#socket);
   }
 
   /** Bytes that the kernel has not taken yet. */

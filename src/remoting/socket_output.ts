@@ -2,6 +2,7 @@
 /** A connection's output: one batch is being written while the next accumulates. */
 import type { Socket } from "node:net";
 import { garbage } from "../base/memory/garbage.ts";
+import { writeAtOnce } from "../base/runtime/sockets.ts";
 import { type Batch, ByteWriter } from "./byte_writer.ts";
 
 export interface OutputListener {
@@ -34,6 +35,7 @@ export class SocketOutput {
     this.#batch = this.writer.take();
     garbage.onTraffic(this.#batch.byteCount);
     this.#writePieces(this.#batch);
+    if (this.#takenPieces > 0) this.#reportProgress(this.#batch);
   }
 
   /** Passes all output to the socket, ignoring backpressure. */
@@ -54,21 +56,26 @@ export class SocketOutput {
 
   #writePieces(batch: Batch): void {
     while (this.#nextPiece < batch.pieces.length) {
-      this.#socket.write(batch.pieces[this.#nextPiece++], this.#onTaken);
-      if (this.#socket.writableLength > 0) return;
+      if (writeAtOnce(this.#socket, batch.pieces[this.#nextPiece++], this.#onTaken)) this.#takenPieces++;
+      else if (this.#socket.writableLength > 0) return;
     }
   }
 
   readonly #onTaken = (error?: Error | null): void => {
     const batch = this.#batch;
     if (error || batch === null) return;
-    const isComplete = ++this.#takenPieces === batch.pieces.length;
+    if (++this.#takenPieces === this.#nextPiece) this.#writePieces(batch);
+    this.#reportProgress(batch);
+  };
+
+  #reportProgress(batch: Batch): void {
+    const isComplete = this.#takenPieces === batch.pieces.length;
     if (isComplete) {
       batch.recycle();
       this.#batch = null;
       this.#nextPiece = 0;
       this.#takenPieces = 0;
-    } else if (this.#takenPieces === this.#nextPiece) this.#writePieces(batch);
+    }
     this.#listener.onTaken(isComplete);
-  };
+  }
 }
