@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Members whose share moves to another master, or is on a master that refuses them. */
 import assert from "node:assert/strict";
+import { systemClock } from "../../src/base/loop/system_clock.ts";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { ROOT } from "../grpc/world.ts";
 import type { Member } from "../harness/broker_set.ts";
 import { until } from "../harness/until.ts";
 import { type Client, KEPT, numbered } from "./client.ts";
-import { connect, mastersTest, metric } from "./masters.ts";
+import { connect, mastersTest, metric, networkTest } from "./masters.ts";
 import { addUser, CLOSED, PATIENT } from "./served.ts";
 
 const SHARE = "$share/g/t";
@@ -159,6 +160,44 @@ for (const place of ["its own", "another"]) {
       await back.disconnect();
       assert.deepEqual(await other.received(2), ["held", "later"]);
       assert.ok(other.messages.every(({ dup }) => !dup));
+    },
+  );
+}
+
+for (const keeper of ["has read further", "has never met it"]) {
+  networkTest(
+    `a share that moves gets the last messages of a long absent master, when the other master ${keeper}`,
+    ["mqttMasterWaitSeconds=0"],
+    async (network) => {
+      let aheadMs = 0;
+      const clock = Object.create(systemClock, {
+        monotonicMs: { value: () => systemClock.monotonicMs() + aheadMs },
+      });
+      const [b, c] = [await network.add("b"), await network.add("c")];
+      await network.restart(b, { clock });
+      const first = await connect(b, "worker", KEPT);
+      await first.subscribe(SHARE);
+      await first.disconnect();
+      const early = keeper === "has read further" ? await network.add("a") : undefined;
+      const watcher = early && await connect(early, "watcher");
+      await watcher?.subscribe("t");
+      const publisher = await connect(c, "p");
+
+      network.isolate(b);
+      await publisher.publish("t", "owed");
+      await watcher?.received(1);
+      await c.stop();
+      const a = early ?? await network.add("a");
+      const founder = await connect(a, "founder", KEPT);
+      await founder.subscribe(SHARE);
+      await until(() => metric(b, "absent_masters") === 2);
+      aheadMs = 2 * 3_600_000;
+      network.heal();
+      await until(() => metric(b, "subscriptions") === 0);
+
+      await network.restart(a);
+      await network.restart(c);
+      assert.deepEqual(await (await connect(a, "founder", KEPT)).received(1), ["owed"]);
     },
   );
 }

@@ -86,6 +86,10 @@ export class PeerAnswers {
         if (state === undefined) throw refused("this master has no MQTT port");
         await state.shareMoves.enrol(question.members);
         return null;
+      case "rewind":
+        if (state === undefined) throw refused("this master has no MQTT port");
+        await state.shareMoves.rewind(question.name, question.position);
+        return null;
       case "dismiss":
         state?.owners.dismiss(question.clientId);
         return null;

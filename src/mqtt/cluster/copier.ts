@@ -7,7 +7,7 @@ import { PropertyText } from "../../protocol/message/properties.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
 import { mapRecords, requireFrame } from "../../protocol/message/records.ts";
 import { MessageIllegalError } from "../../store/types.ts";
-import { type Broker, STATE_TOPIC } from "../broker_view.ts";
+import { type Broker, COPIES_TOPIC, STATE_TOPIC } from "../broker_view.ts";
 import type { Counts } from "../counts.ts";
 import type { Filters } from "../delivery/filters.ts";
 import { storedTopicOf } from "../delivery/router.ts";
@@ -17,7 +17,7 @@ import type { TopicMapping } from "../messages/topics.ts";
 import type { PeerRow } from "../sessions/changes.ts";
 import type { Journal } from "../sessions/journal.ts";
 import { appendCopy } from "./copies.ts";
-import type { ReadAnswer } from "./questions.ts";
+import type { LogPosition, ReadAnswer } from "./questions.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -63,9 +63,10 @@ export class Copier {
     const { store, retained } = this.#context;
     const old = this.row;
     const hasMoreRetained = hasPort && (answer.hasMoreRetained || old?.hasMoreRetained) || undefined;
-    const row = { ...from, runMs, offset: fromOffset, mark, hasPort, unreadable, hasMoreRetained };
+    const position = { runMs, offset: fromOffset, mark, copiesBeforeRewind: old?.copiesBeforeRewind };
+    const row = { ...from, ...position, hasPort, unreadable, hasMoreRetained };
     this.row = row;
-    if (!isDeepStrictEqual({ hasMoreRetained: undefined, ...old, offset: fromOffset, mark }, row)) {
+    if (!isDeepStrictEqual({ hasMoreRetained: undefined, ...old, ...position, runMs: old?.runMs }, row)) {
       this.#save();
     }
     this.#unsafe = this.#unsafe.filter(([endOffset]) => endOffset > store.dispatchedOffset);
@@ -119,6 +120,22 @@ export class Copier {
     if (at < 0) return;
     const [[, offset]] = this.#unsafe.splice(at);
     this.row = { ...this.row!, offset };
+  }
+
+  /** The next read begins at this position, or before it. */
+  rewind(name: string, { runMs, offset, mark }: LogPosition): void {
+    if (this.row !== undefined && this.row.offset <= offset) return;
+    const unknown = { name, address: "", ownAddress: "", hasPort: false, unreadable: [] };
+    const copiesBeforeRewind = this.#context.store.maxOffset(COPIES_TOPIC, 0);
+    this.row = {
+      ...this.row ?? { ...unknown, hasMoreRetained: true },
+      runMs,
+      offset,
+      mark,
+      copiesBeforeRewind,
+    };
+    this.#unsafe = this.#unsafe.filter(([, originalOffset]) => originalOffset < offset);
+    this.#save();
   }
 
   /** Does nothing before the first contact. */

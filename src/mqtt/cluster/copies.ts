@@ -27,7 +27,8 @@ export function originalOf(record: MessageRecord): MessageRecord {
 /** A position is saved after its copies, so a crash may have left some without it. @throws I/O errors */
 export function afterLastCopy({ store }: Pick<Broker, "store">, row: PeerRow): PeerRow {
   const count = store.maxOffset(COPIES_TOPIC, 0);
-  const entry = count > 0 ? store.queueEntry(COPIES_TOPIC, 0, count - 1) : undefined;
+  if (count <= (row.copiesBeforeRewind ?? 0)) return row;
+  const entry = store.queueEntry(COPIES_TOPIC, 0, count - 1);
   const copy = entry && store.readMessage(entry.physicalOffset);
   if (copy === undefined || new PropertyText(copy.properties).get(ORIGIN) !== originOf(row)) return row;
   const { physicalOffset, totalBytes, storeTimestampMs } = requireRecord(copy.body, 0, false);

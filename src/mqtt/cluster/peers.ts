@@ -4,10 +4,12 @@
  * master with MQTT clients reads the logs of all others, and copies what its subscriptions match.
  */
 import { atMost } from "../../base/loop/at_most.ts";
+import { refused } from "../../protocol/response_error.ts";
 import type { Filter } from "../delivery/filters.ts";
 import type { Change, PeerRow } from "../sessions/changes.ts";
 import { afterLastCopy } from "./copies.ts";
 import { Peer, type PeerContext } from "./peer.ts";
+import { type LogPosition, MAX_ASKING_MASTERS } from "./questions.ts";
 
 const MASTER_ID = 0;
 const LIST_SECONDS = 5;
@@ -106,6 +108,18 @@ export class Peers {
     else peer.onAsked();
   }
 
+  /** If the absent master returns, it is read from this position or before. @throws ResponseError */
+  rewind(name: string, position: LogPosition): void {
+    const isValid = typeof name === "string" && name !== this.#context.settings().brokerName &&
+      Number.isSafeInteger(position?.offset);
+    if (!isValid) throw refused("invalid position");
+    if (this.#peers.size >= MAX_ASKING_MASTERS) throw refused("the cluster has too many masters");
+    const peer = this.#peers.get(name) ?? this.#add(name, undefined);
+    // All subscribers here would get again what it has stored while it was cut off from the asking master.
+    if (peer.absentSinceMs === undefined) throw refused(`${name} is not absent`);
+    peer.copier.rewind(name, position);
+  }
+
   /** Whether a master that has messages of this topic does not allow to read them. */
   forbids(topic: string): boolean {
     for (const { copier } of this.#peers.values()) if (copier.row?.unreadable.includes(topic)) return true;
@@ -157,11 +171,15 @@ export class Peers {
 
   #onListed(name: string, address: string): void {
     const known = this.#peers.get(name);
-    if (known === undefined) {
-      const peer = new Peer(this.#context, name, undefined, this.#forgottenMs);
-      peer.moveTo(address);
-      this.#peers.set(name, peer);
-      if (this.#state === "following") void peer.follow();
-    } else if (known.address !== address) known.moveTo(address);
+    if (known === undefined) this.#add(name, address);
+    else if (known.address !== address) known.moveTo(address);
+  }
+
+  #add(name: string, address: string | undefined): Peer {
+    const peer = new Peer(this.#context, name, undefined, this.#forgottenMs);
+    if (address !== undefined) peer.moveTo(address);
+    this.#peers.set(name, peer);
+    if (this.#state === "following") void peer.follow();
+    return peer;
   }
 }

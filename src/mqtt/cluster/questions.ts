@@ -23,6 +23,13 @@ export interface QuestionHeader {
  */
 export type LogMark = readonly [offset: number | null, storedMs: number];
 
+/** How far a master has read the log of another. */
+export interface LogPosition {
+  readonly runMs: number;
+  readonly offset: number;
+  readonly mark?: LogMark | undefined;
+}
+
 /**
  * Asks for the messages and retained messages of a master, which the response's body holds as stored records. The
  * asking master's next read ends this one.
@@ -30,9 +37,7 @@ export type LogMark = readonly [offset: number | null, storedMs: number];
 export interface ReadQuestion extends QuestionHeader {
   readonly ask: "read";
   /** Absent at the first contact. */
-  readonly position?:
-    | { readonly runMs: number; readonly offset: number; readonly mark?: LogMark | undefined }
-    | undefined;
+  readonly position?: LogPosition | undefined;
   /** Since when the asking master has subscribers. It decides where the first read begins. */
   readonly sinceMs: number;
   /** Whether the asking master has filters. Without any, a first read may skip what an older master has stored since then. */
@@ -127,6 +132,8 @@ export interface Questions {
   compare: { question: { held: readonly RankedKey[] }; answer: OwnedKey[] };
   admit: { question: { guest: ForwardedClient }; answer: { address: string; ticket: string } };
   enrol: { question: { members: readonly StandInRequest[] }; answer: null };
+  /** Since 0.3.0. Before a share moves: the messages of an absent master from this position on are still owed to it. */
+  rewind: { question: { name: string; position: LogPosition }; answer: null };
   /** Ends the session that stands for a member of a share. */
   dismiss: { question: { clientId: string }; answer: null };
   /** Since 0.3.0. The hashes of the client ids of all sessions, in base64. */

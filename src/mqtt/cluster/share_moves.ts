@@ -15,7 +15,7 @@ import { MqttError } from "../wire/reasons.ts";
 import { isStandIn, MIN_STAND_IN_SECONDS, standInIdOf } from "./membership.ts";
 import type { Peer } from "./peer.ts";
 import type { Peers } from "./peers.ts";
-import type { StandInRequest } from "./questions.ts";
+import type { LogPosition, StandInRequest } from "./questions.ts";
 
 const MEMBERS_PER_QUESTION = 1000;
 const MAX_STALLED_SECONDS = 3;
@@ -101,14 +101,19 @@ export class ShareMoves {
     }
   }
 
-  /** The other share lacks the messages from before its start, so this one must copy them all. */
+  /** The other share lacks the messages from before its start, so this one must copy them all, or leave it a position. */
   async #catchUp(move: Move, peer: Peer): Promise<void> {
     const { peers, store, clock } = this.#context;
     await Promise.all(peers.all.map((one) => one.catchUp()));
-    const isAwaited = ({ isDown, copier, absentSinceMs = 0 }: Peer) =>
-      isDown && copier.row !== undefined && clock.monotonicMs() - absentSinceMs < THIRD_MASTER_WAIT_MS;
-    const lacksAny = peer.isDown || peers.all.some(isAwaited);
+    const absent = peers.all.filter(({ isDown, copier }) => isDown && copier.row !== undefined);
+    const isAwaited = ({ absentSinceMs = 0 }: Peer) =>
+      clock.monotonicMs() - absentSinceMs < THIRD_MASTER_WAIT_MS;
+    const lacksAny = peer.isDown || absent.some(isAwaited);
     if (lacksAny || store.refusal !== undefined) throw new Error("the messages are not copied");
+    for (const { name, copier } of absent) {
+      const { runMs, offset, mark } = copier.row!;
+      await peer.ask("rewind", { name, position: { runMs, offset, mark } });
+    }
     move.endOffset = store.maxPhysicalOffset;
   }
 
@@ -159,7 +164,7 @@ export class ShareMoves {
 
   /** Creates offline stand-ins for the members of a share that moves here. Resolves once they are durable. */
   async enrol(members: readonly StandInRequest[]): Promise<void> {
-    const { confirmations, counts } = this.#context;
+    const { counts } = this.#context;
     for (const member of members) {
       try {
         this.#enrol(member);
@@ -168,7 +173,18 @@ export class ShareMoves {
         counts.refuse(`${member.text} collects nothing for ${member.clientId}`, error);
       }
     }
-    await new Promise<void>((confirm, fail) => confirmations.add({ isWanted: true, confirm, fail }));
+    await this.#untilDurable();
+  }
+
+  /** Takes over what an absent master owes to a share that moves here. Resolves once that is durable. */
+  async rewind(name: string, position: LogPosition): Promise<void> {
+    this.#context.peers.rewind(name, position);
+    await this.#untilDurable();
+  }
+
+  #untilDurable(): Promise<void> {
+    const { confirmations } = this.#context;
+    return new Promise((confirm, fail) => confirmations.add({ isWanted: true, confirm, fail }));
   }
 
   #enrol({ clientId, username, expirySeconds, text, qos }: StandInRequest): void {

@@ -67,6 +67,8 @@ export interface PeerRow {
   readonly hasMoreRetained?: true | undefined;
   /** Set while the other master is absent; see `KnownClients`. */
   readonly clientHashes?: string | undefined;
+  /** How many copies this log had when the position last moved back. */
+  readonly copiesBeforeRewind?: number | undefined;
 }
 
 /** Stands for the "session" changes in a pack, which take effect at the pack's place in the log. */
