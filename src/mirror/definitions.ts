@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Creates topics and groups on the target, and opens and closes topics for producers. All by ordinary admin calls. */
 import { setTimeout } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import { describeError } from "../admin/checks/sentences.ts";
 import { attributeChanges } from "../admin/config_change.ts";
 import type { serially } from "../base/loop/serially.ts";
@@ -23,7 +24,7 @@ export class Definitions {
   problems: readonly string[] = [];
   readonly #queueCounts = new Map<string, number>();
   /** The settings that each topic was last given. */
-  readonly #topics = new Map<string, string>();
+  readonly #topics = new Map<string, { queueCount: number; attributes: TopicConfig["attributes"] }>();
   readonly #groups = new Set<string>();
 
   /** @param inOrder shared by all that change the target's topics @param isCutOver topics are then left open */
@@ -35,8 +36,9 @@ export class Definitions {
 
   /** Whether the target has all queues of a topic that were opened. */
   has(topic: string): boolean {
-    return isDelayTopic(topic) ||
-      (this.#topics.get(topic)?.startsWith(`${this.#queueCounts.get(topic)} `) ?? false);
+    if (isDelayTopic(topic)) return true;
+    const given = this.#topics.get(topic);
+    return given !== undefined && given.queueCount === this.#queueCounts.get(topic);
   }
 
   async update({ topics, groups }: Survey, opened: readonly Stream[]): Promise<void> {
@@ -52,8 +54,9 @@ export class Definitions {
     }
     for (const [topic, config] of topics) {
       const queueCount = this.#queueCounts.get(topic);
-      const settings = `${queueCount} ${[...config.attributes]}`;
-      if (queueCount === undefined || this.#topics.get(topic) === settings) continue;
+      if (queueCount === undefined) continue;
+      const settings = { queueCount, attributes: config.attributes };
+      if (isDeepStrictEqual(this.#topics.get(topic), settings)) continue;
       await attempt(topic, async () => {
         const wasClosed = this.#topics.has(topic);
         await this.inOrder(() => copyTopic(target, config, { queueCount, isCutOver, wasClosed }));
