@@ -58,6 +58,11 @@ test("MQTT holds through restarts, freezes, partitions and elections", { timeout
   await passing({ features, seed: 1 + 2 * RUNTIME_HALF, count: 2 });
 });
 
+test("a mirror holds through kills, power cuts and partitions", { timeout }, async () => {
+  const features = "two sets,popping,ordered,failing handlers,delays,kills,power cuts,partitions,mirror";
+  await passing({ features, seed: 1 + RUNTIME_HALF });
+});
+
 /** Each runtime takes half of the cases. */
 function halfOf<T>(cases: Record<string, T>): [string, T][] {
   return Object.entries(cases).filter((_, index) => index % 2 === RUNTIME_HALF);

@@ -265,6 +265,10 @@ export class Model {
     return open.map(({ id }) => id);
   }
 
+  mayBeStoredTwice(id: number): boolean {
+    return this.#messages[id].mayBeStoredTwice === true;
+  }
+
   /** Also those that were resent. */
   deadLettersOf(name: string): number[] {
     return [...this.#reader(name).everDead];
@@ -287,6 +291,8 @@ export class Model {
         const isCounted = reader.drops.some(({ beforeId, otherCount }) =>
           earlier.id < beforeId && otherCount > 0
         );
+        // A restored set has used the offsets before such a message again.
+        if (later.isGivenUp) continue;
         if (reader.everDead.has(earlier.id) || isCounted || this.#isWaived(reader, earlier)) continue;
         this.#failAt(reader, [earlier, later], "order", `${name} gets #${later.id} before #${earlier.id}`);
       }

@@ -17,6 +17,13 @@ export interface Outcome {
   readonly err: string;
 }
 
+export function filesWithPassword(): MemoryFiles {
+  const files = new MemoryFiles();
+  files.makeDirectory("/store");
+  files.replace(PASSWORD_FILE, Buffer.from(ROOT.secretKey));
+  return files;
+}
+
 export class Operator {
   readonly process: Process;
   /** The commands that create users, topics and groups, in a form that can be repeated for a new set. */
@@ -26,10 +33,7 @@ export class Operator {
 
   constructor(world: World) {
     this.#world = world;
-    const files = new MemoryFiles();
-    files.makeDirectory("/store");
-    files.replace(PASSWORD_FILE, Buffer.from(ROOT.secretKey));
-    this.process = world.spawn("operator", () => {}, files);
+    this.process = world.spawn("operator", () => {}, filesWithPassword());
   }
 
   /** Does nothing while the last task lasts. */
@@ -80,7 +84,8 @@ export class Operator {
 
   async #run(command: string, onQuestion: (shown: string) => void): Promise<Outcome> {
     let [out, err] = ["", ""];
-    const login = this.#world.has("access control")
+    // Contexts have keys of their own.
+    const login = this.#world.has("access control") && !command.includes("--contexts")
       ? ["--access-key", ROOT.accessKey, "--secret-key-file", PASSWORD_FILE]
       : [];
     const status = await run([...command.split(" "), ...login], {

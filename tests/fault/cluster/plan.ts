@@ -18,13 +18,16 @@ export interface Plan {
   readonly steps: readonly Step[];
 }
 
-/** @param only these features and those that every seed has, in place of the seed's own choice */
-export function planOf(seed: number, only?: readonly string[]): Plan {
-  const unknown = only?.find((name) => !FEATURES.some((feature) => feature.name === name));
+/**
+ * @param only these features and those that every seed has, in place of the seed's own choice
+ * @param also these features besides the seed's own choice
+ */
+export function planOf(seed: number, only?: readonly string[], also: readonly string[] = []): Plan {
+  const unknown = [...only ?? [], ...also].find((name) => !FEATURES.some((feature) => feature.name === name));
   if (unknown !== undefined) throw new Error(`unknown feature "${unknown}"`);
   const isChosen = ({ name, chance }: Feature) =>
     only === undefined
-      ? new SeededRandom(crc32(`${name} ${seed}`)).next() < chance
+      ? also.includes(name) || new SeededRandom(crc32(`${name} ${seed}`)).next() < chance
       : chance === 1 || only.includes(name);
   const features = consistent(FEATURES.filter(isChosen));
   const random = new SeededRandom(seed);

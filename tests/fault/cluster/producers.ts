@@ -34,7 +34,8 @@ export function idsIn(packet: Buffer): number[] {
 /** The options that all clients have. */
 export function connectionOf(world: World, user = "team") {
   const credentials = { accessKey: user, secretKey: ROOT.secretKey };
-  return { nameServers: world.servers.nameServers, ...world.has("access control") && { credentials } };
+  const nameServers = world.servers.addressOf(world.servers.nameServerOfClients);
+  return { nameServers, ...world.has("access control") && { credentials } };
 }
 
 export class Producers {

@@ -13,6 +13,8 @@ const OPTIONS = {
   seconds: { type: "string", default: "Infinity" },
   /** Names separated by commas, in place of the seed's own choice. */
   features: { type: "string" },
+  /** Names separated by commas, besides the seed's own choice. */
+  with: { type: "string" },
   /** Plants this defect of `defects.ts`. */
   defect: { type: "string" },
   /** Prints the story of each seed, with the logs of all processes. */
@@ -30,7 +32,7 @@ export async function runSeeds(args: string[], realNow: () => number): Promise<n
   if (values.defect !== undefined) DEFECTS[values.defect].plant();
   await watchErrors(values.logs);
   for (let seed = first; seed < first + Number(values.count) && realNow() < endMs; seed++) {
-    const plan = planOf(seed, values.features?.split(","));
+    const plan = planOf(seed, values.features?.split(","), values.with?.split(","));
     const result = await runPlan(plan);
     const { violation, counts, digest } = result;
     if (violation === undefined) {

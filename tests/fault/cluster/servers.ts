@@ -121,12 +121,12 @@ export class BrokerMachine extends Machine {
   async #run(process: Process): Promise<void> {
     this.#config ??= memoryBrokerConfig([
       ...KEYS,
-      ...this.keys,
       ...this.world.features.flatMap(({ keys = [] }) => keys),
       `brokerName=${this.set}`,
       `brokerIP1=${this.ip}`,
       `brokerIP2=${this.ip}`,
       `namesrvAddr=${this.world.servers.nameServers}`,
+      ...this.keys,
     ]);
     const { settings, live, blackList } = this.#config;
     try {
@@ -150,6 +150,10 @@ export class Servers {
   readonly brokers: BrokerMachine[] = [];
   /** The name server and the controllers. */
   readonly others: Machine[] = [];
+  /** The brokers of a mirror's target. Faults strike them too. */
+  readonly targets: BrokerMachine[] = [];
+  /** The host of the name server that applications use. */
+  nameServerOfClients = "namesrv";
   readonly #world: World;
 
   constructor(world: World) {
@@ -157,7 +161,11 @@ export class Servers {
   }
 
   get nameServers(): string {
-    return `${this.#world.host("namesrv").ip}:${ANY_PORT}`;
+    return this.addressOf("namesrv");
+  }
+
+  addressOf(nameServer: string): string {
+    return `${this.#world.host(nameServer).ip}:${ANY_PORT}`;
   }
 
   get sets(): string[] {
@@ -166,14 +174,8 @@ export class Servers {
 
   start(): void {
     const world = this.#world;
-    // A name server on any free port keeps no file.
     const ofCatalog = [CATALOG_KEY, `innerClientAuthenticationCredentials=${JSON.stringify(ROOT)}`];
-    const settings = nameServerSettingsOf(
-      "/nowhere",
-      "tls.server.mode=disabled",
-      ...world.has("catalog") ? ofCatalog : [],
-    );
-    this.others.push(new Machine(world, "namesrv", (clock) => startNameServer(settings, { clock })));
+    this.others.push(nameServerMachine(world, "namesrv", world.has("catalog") ? ofCatalog : []));
     if (world.has("controlled sets")) {
       const etcd = new MemoryEngine(world.spawn("etcd", () => {}));
       const main = (process: Process) => runController(process, etcd);
@@ -182,6 +184,7 @@ export class Servers {
     for (const machine of this.others) machine.start();
     this.addSet();
     if (world.has("two sets")) this.addSet();
+    if (world.has("three sets")) this.addSet();
   }
 
   /** Waits in the operator's process until the name server knows a master of each set, and all slaves. */
@@ -218,6 +221,12 @@ export class Servers {
     const keys = ["enableControllerMode=true", `controllerAddr=${addresses.join(";")}`];
     return [keys, keys];
   }
+}
+
+export function nameServerMachine(world: World, name: string, keys: readonly string[]): Machine {
+  // A name server on any free port keeps no file.
+  const settings = nameServerSettingsOf("/nowhere", "tls.server.mode=disabled", ...keys);
+  return new Machine(world, name, (clock) => startNameServer(settings, { clock }));
 }
 
 async function runController(process: Process, etcd: MemoryEngine): Promise<void> {

@@ -6,6 +6,7 @@ import { blame } from "./blame.ts";
 import { catalog } from "./catalog.ts";
 import { work } from "./work.ts";
 import { daysAway } from "./days_away.ts";
+import { mirror } from "./mirror.ts";
 import { MQTT } from "./mqtt.ts";
 import { OPERATIONS } from "./operations.ts";
 import { pipelines } from "./pipelines.ts";
@@ -32,4 +33,5 @@ export const FEATURES: readonly Feature[] = [
   catalog,
   ...TOOLS,
   work,
+  mirror,
 ];

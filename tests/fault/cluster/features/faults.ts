@@ -19,7 +19,7 @@ function brokerFault(
     chance,
     setUp: ({ model }) => void (model.maxStallMs = MAX_FAULT_SECONDS * 1000),
     act(world, random) {
-      const machine = pick(random, world.servers.brokers);
+      const machine = pick(random, [...world.servers.brokers, ...world.servers.targets]);
       world.the(Producers).send(Array(4).fill({}));
       world.later(name, random.between(1, pick(random, [8, 50])), () => strike(machine, world, random));
     },

@@ -4,6 +4,7 @@ import type { Feature } from "../feature.ts";
 
 export const LAYOUTS: Feature[] = [
   { name: "two sets", chance: 0.65 },
+  { name: "three sets", chance: 0.2, needs: ["two sets"] },
   { name: "controlled sets", chance: 0.45 },
   { name: "slaves", chance: 0.2, excludes: ["controlled sets"] },
   { name: "async flush", chance: 0.4, keys: ["flushDiskType=ASYNC_FLUSH"] },

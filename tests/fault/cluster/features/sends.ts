@@ -41,7 +41,8 @@ const dedup: Feature = {
   chance: 0.25,
   act(world, random) {
     const producers = world.the(Producers);
-    const id = world.model.sent({ topic: TOPIC });
+    // The days may pass between two attempts, and outlast the window.
+    const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice: world.has("days away") });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
     world.tell(`#${id}: a message that is sent repeatedly to ${order.brokerName}`);
