@@ -5,6 +5,8 @@
  *
  * A slave joins in two steps. Under load it never reaches the end of a log that is confirmed without it. So the
  * master first waits for it on trial, and names it to the controller once it has everything confirmed.
+ * A copy of the tables can take longer than a trial may hold up sends. Then only the tables go on waiting, as they
+ * would for a member: a slave could never catch up with tables that change during each of its copies.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
@@ -24,6 +26,8 @@ const logger = getLogger(["rmq", "member"]);
 
 /** How long a trial may hold up sends, and the pause before the next one. */
 const TRIAL_TICKS = 4;
+/** After the tables have waited for a slave in vain, they don't wait for it for this many times as long. */
+const TABLE_PAUSE_FACTOR = 4;
 /** Leaves the controller this long to remove a stuck slave before sends time out. */
 const REMOVAL_MS = 1000;
 
@@ -48,6 +52,13 @@ export interface InSyncSetOptions {
   mayAdd: () => boolean;
 }
 
+interface Trial {
+  readonly id: number;
+  readonly endTick: number;
+  /** False while only the tables wait for the slave. */
+  readonly holdsLog: boolean;
+}
+
 export class InSyncSet {
   readonly stream: SetMasterStream;
   readonly confirmation: Confirmation;
@@ -56,7 +67,12 @@ export class InSyncSet {
   needsNewEpoch = false;
   readonly #options: InSyncSetOptions;
   readonly #watches = new Map<number, LagWatch>();
-  #trial: { readonly id: number; readonly endTick: number } | undefined;
+  #trial: Trial | undefined;
+  /** By slave: the table version at which the tables last waited for it in vain, and when they may wait again. */
+  readonly #failedTableWaits = new Map<
+    number,
+    { readonly tableVersion: number; readonly nextTick: number }
+  >();
   /** The tick from which a slave whose trial failed may try again. */
   readonly #nextTrials = new Map<number, number>();
   #tableVersion = 0;
@@ -204,7 +220,7 @@ export class InSyncSet {
     const { log, tables, isOver } = this.confirmation;
     if (isOver) return;
     const { electable } = this.known;
-    let offset = this.#trial === undefined ? store.writtenOffset : this.#reportOf(this.#trial.id);
+    let offset = this.#trial?.holdsLog ? this.#reportOf(this.#trial.id) : store.writtenOffset;
     for (const id of electable) if (id !== ownId) offset = Math.min(offset, this.#reportOf(id));
     if (tables.value < this.#tableVersion) {
       const waited = this.#trial === undefined ? this.#slaves : [...this.#slaves, this.#trial.id];
@@ -257,9 +273,11 @@ export class InSyncSet {
     const { followers } = this.stream;
     const { electable } = this.known;
     const trial = this.#trial;
-    if (trial !== undefined && (this.#tickCount >= trial.endTick || !followers.has(trial.id))) {
-      this.#trial = undefined;
-      this.#nextTrials.set(trial.id, this.#tickCount + TRIAL_TICKS);
+    if (trial?.holdsLog === false && followers.has(trial.id) && this.#hasTables(trial.id)) {
+      this.#beginTrial(trial.id);
+    } else if (trial !== undefined && (this.#tickCount >= trial.endTick || !followers.has(trial.id))) {
+      this.#trial = followers.has(trial.id) ? this.#tableWaitAfter(trial) : undefined;
+      if (this.#trial === undefined) this.#nextTrials.set(trial.id, this.#tickCount + TRIAL_TICKS);
       this.#advance();
     }
     const isComplete = followers.size < electable.length;
@@ -267,16 +285,39 @@ export class InSyncSet {
     for (const { memberId: id, reportedOffset, isLearner } of followers.values()) {
       if (isLearner || electable.includes(id) || this.#nextTrials.has(id)) continue;
       if (reportedOffset < this.#owed.offset || this.#watch(id).tableVersion < 0) continue;
-      this.#watch(id).restart(this.#owed);
-      this.#trial = { id, endTick: this.#tickCount + TRIAL_TICKS };
-      return;
+      return this.#beginTrial(id);
     }
   }
 
+  #beginTrial(id: number): void {
+    this.#watch(id).restart(this.#owed);
+    this.#trial = { id, endTick: this.#tickCount + TRIAL_TICKS, holdsLog: true };
+  }
+
+  /** A slave whose copies fail, or are too slow for a member, must not keep holding up changes and locks. */
+  #tableWaitAfter({ id, holdsLog }: Trial): Trial | undefined {
+    const { tableVersion } = this.#watch(id);
+    const waitTicks = Math.ceil(this.#options.settings.haMaxBehindMs / TICK_MS);
+    if (!holdsLog) {
+      const nextTick = this.#tickCount + TABLE_PAUSE_FACTOR * waitTicks;
+      this.#failedTableWaits.set(id, { tableVersion, nextTick });
+      return undefined;
+    }
+    const failed = this.#failedTableWaits.get(id);
+    const isPaused = failed !== undefined &&
+      (failed.tableVersion === tableVersion || this.#tickCount < failed.nextTick);
+    if (isPaused || this.#hasTables(id)) return undefined;
+    return { id, endTick: this.#tickCount + waitTicks, holdsLog: false };
+  }
+
+  #hasTables(id: number): boolean {
+    return this.#watch(id).tableVersion >= this.confirmation.tables.value;
+  }
+
   #passedTrial(): number | undefined {
-    const id = this.#trial?.id;
-    if (id === undefined || this.#lagOf(id) !== undefined) return undefined;
-    return this.#watch(id).tableVersion >= this.confirmation.tables.value ? id : undefined;
+    if (!this.#trial?.holdsLog) return undefined;
+    const { id } = this.#trial;
+    return this.#lagOf(id) === undefined && this.#hasTables(id) ? id : undefined;
   }
 
   async #ask(wanted: readonly number[], reason: string): Promise<void> {

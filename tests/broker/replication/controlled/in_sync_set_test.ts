@@ -233,6 +233,45 @@ test("a trial holds up sends for a second, and the next one waits as long", () =
   assert.deepEqual([master.tick(3), master.tick()], ["", "1,2"]);
 });
 
+test("a slave joins although the tables change during each of its slow copies, and sends don't wait for those", () => {
+  const master = new Master([1]);
+  const { store, set } = master;
+  let [copied, offered, asked, heldTicks] = [0, set.changeTables(), "", 0];
+  for (let tick = 1; tick <= 40 && asked === ""; tick++) {
+    set.changeTables();
+    if (tick % 10 === 0) [copied, offered] = [offered, set.tableVersion];
+    master.report(2, store.writtenOffset, { tableVersion: copied });
+    asked = master.tick();
+    if (master.write(store.writtenOffset + 1) < store.writtenOffset && asked === "") heldTicks++;
+  }
+  assert.deepEqual([asked, heldTicks], ["1,2", 3]);
+  assert.equal(set.confirmation.tables.value, copied);
+});
+
+test("the tables wait once for a slave whose copies fail, and again when it has made progress", () => {
+  const master = new Master([1]);
+  const { set } = master;
+  /** The most ticks in a row for which a change was not confirmed. */
+  const longestWait = (tickCount: number, tableVersion: number) => {
+    let [longest, current] = [0, 0];
+    for (let tick = 0; tick < tickCount; tick++) {
+      set.changeTables();
+      master.report(2, 100, { tableVersion });
+      assert.equal(master.tick(), "");
+      current = set.changeTables() > set.confirmation.tables.value ? current + 1 : 0;
+      longest = Math.max(longest, current);
+    }
+    return longest;
+  };
+  const waits = [longestWait(70, 0), longestWait(400, 0), longestWait(70, 1), longestWait(200, 2)];
+  assert.deepEqual(waits.map((ticks) => ticks * TICK_MS > SETTINGS.slaveTimeoutMs), [
+    true,
+    false,
+    true,
+    false,
+  ]);
+});
+
 test("a member is waited for while a request to add it may have taken effect", async () => {
   const {
     CONTROLLER_FENCED_MASTER_EPOCH,
