@@ -93,7 +93,7 @@ const PENDING_MESSAGE_BYTES = 256;
 const WAITING_MESSAGE_BYTES = 64;
 
 /** The settings that keys declare with `as`, plus those computed from several keys. */
-export function brokerSettings(values: BrokerValues) {
+export function brokerSettings(values: BrokerValues, isSet: (name: string) => boolean) {
   const { listenPort, haListenPort } = values;
   const declared = settingsOf(brokerKeys, values);
   const { bytesFor } = declared.memory;
@@ -111,6 +111,8 @@ export function brokerSettings(values: BrokerValues) {
     vipListenPort: Math.max(listenPort - 2, 0),
     haListenPort: haListenPort > 0 ? haListenPort : portAbove(listenPort),
     nameServerLookupUrl: lookupUrl(values),
+    /** Undefined by default, although tools are shown Apache's `true`. */
+    forceRegister: isSet("forceRegister") ? values.forceRegister : undefined,
     /** Heartbeats let name servers detect a dead master quickly. */
     heartbeats: values.enableSlaveActingMaster
       ? {

@@ -45,7 +45,7 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
   constructor(options: ConfigurationOptions<K, S>) {
     this.#options = options;
     this.#shown = this.#resolve(this.#changed);
-    this.#settings = options.role.toSettings(this.#shown.values);
+    this.#settings = options.role.toSettings(this.#shown.values, (name) => this.isSet(name));
   }
 
   /** Immutable: a change replaces the object. */
@@ -115,7 +115,10 @@ export class Configuration<S, K extends KeyTable = KeyTable> {
     const shown = this.#resolve(new Map([...this.#changed, ...changes]));
     const live = [...changes].filter(([name]) => this.#options.role.keys[name]?.live);
     const changedLive = new Map([...this.#changedLive, ...live]);
-    const settings = this.#options.role.toSettings(this.#resolve(changedLive).values);
+    const settings = this.#options.role.toSettings(
+      this.#resolve(changedLive).values,
+      (name) => this.isSet(name),
+    );
     const warnings = [
       ...this.#persist(new Map([...this.#lackingInFile(asked), ...changes])),
       ...this.#overriddenAtStart(changes),

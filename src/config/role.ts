@@ -18,5 +18,5 @@ export interface Role<K extends KeyTable, S = unknown> {
   contradiction?(values: ValuesOf<K>): { key: string; reason: string } | undefined;
   /** Warnings about values that protect less than they seem to. */
   risks?(values: ValuesOf<K>): string[];
-  toSettings(values: ValuesOf<K>): S;
+  toSettings(values: ValuesOf<K>, isSet: (name: string) => boolean): S;
 }

@@ -193,7 +193,9 @@ export class RouteTable {
     const { dataVersion } = body;
     if (brokerId === MASTER_ID) group.isControlled = (dataVersion?.stateVersion ?? 0) > 0;
     const before = this.#live.get(brokerName, address);
-    const isSame = before?.haServerAddr === haServerAddr && dataVersion?.equals(before?.dataVersion);
+    // The rest of the version differs between the parts of a split registration, and decides nothing for other members.
+    const isSame = before?.haServerAddr === haServerAddr && dataVersion !== undefined &&
+      dataVersion.stateVersion === before?.dataVersion?.stateVersion;
     if (!isSame) group.revision = ++this.#revision;
     const timeoutMs = registration.heartbeatTimeoutMs ?? DEFAULT_BROKER_TIMEOUT_MS;
     this.#live.put({ cluster, brokerName, address, dataVersion, haServerAddr, timeoutMs, connection });

@@ -110,7 +110,7 @@ test("whatever changes a response raises the revision", () => {
   raised("an address");
   fixture.register("a", 0, { connection, version: new DataVersion(0, 1, 2), haServerAddr: "a0:3" });
   raised("where slaves find their master's log");
-  fixture.register("a", 1, { connection: slave, address: "other:1", version: new DataVersion(0, 1, 2) });
+  fixture.register("a", 1, { connection: slave, address: "other:1", version: new DataVersion(1, 1, 2) });
   raised("a slave's version, by which others of its id are refused");
   table.wipeWritePerm("a");
   raised("permissions");

@@ -14,7 +14,10 @@ import { encodeTopicRoute, type TopicRouteData } from "../../protocol/bodies/top
 import { registerTopicRequest } from "../../protocol/headers/name_server.ts";
 import {
   brokerIdentityRequest,
+  NO_RECEIPT,
   queryDataVersionResponse,
+  receiptRequest,
+  receiptResponse,
   registerBrokerRequest,
   type RegisterBrokerResponse,
   registerBrokerResponse,
@@ -50,8 +53,11 @@ export interface RegistrationOptions {
   nameServers: readonly string[];
   registerIntervalMs: number;
   registerTimeoutMs: number;
-  /** Register at every period, not only when a name server's data differs. */
-  forceRegister: boolean;
+  /**
+   * True sends all topics at every period, and false only if a name server has another version. Undefined is like
+   * true, except for a name server that honors the receipt of the last full registration.
+   */
+  forceRegister: boolean | undefined;
   /** Set if slaves may act as master, which requires name servers to detect a failure quickly. */
   heartbeats?: HeartbeatSettings | undefined;
   /** Register each changed topic with REGISTER_TOPIC_IN_NAMESRV. */
@@ -69,6 +75,18 @@ export interface RegistrationOptions {
   onAnswer?: (nameServer: string, answer: RegisterBrokerResponse) => void;
   /** Called when a connection closes, with the same `nameServer` as `onAnswer`. */
   onLost?: (nameServer: string) => void;
+}
+
+/** Decides the content of a full registration. */
+interface TableState {
+  readonly dataVersion: DataVersion;
+  readonly permission: number;
+}
+
+/** A full registration that a name server has taken. */
+interface HeldTable extends TableState {
+  /** See `receiptRequest`. */
+  receipt: string | undefined;
 }
 
 /** Leaves room for the header. */
@@ -91,7 +109,8 @@ export class Registration {
   readonly #requests: NameServerRequests;
   readonly #changedTopics = new Set<string>();
   /** The cached body of the last full registration. */
-  #fullBody: { dataVersion: DataVersion; permission: number; encoding: Promise<Uint8Array> } | undefined;
+  #fullBody: TableState & { encoding: Promise<Uint8Array> } | undefined;
+  readonly #held = new WeakMap<Connection, HeldTable>();
   #endOfTurn: Timer | undefined;
   #period: Timer | undefined;
   #heartbeat: Timer | undefined;
@@ -245,8 +264,8 @@ export class Registration {
 
   #onPeriod(): void {
     for (const link of this.#links.values()) {
-      if (this.#options.forceRegister) link.registerAll();
-      else link.check();
+      if (this.#options.forceRegister === false) link.check();
+      else link.registerAll();
     }
   }
 
@@ -264,15 +283,34 @@ export class Registration {
   }
 
   /** Encoding thousands of topics is slow, so all name servers share one body. */
-  #registerAll(connection: Connection): Promise<string | undefined> {
-    const { table } = this.#options.topics;
+  async #registerAll(connection: Connection): Promise<string | undefined> {
+    if (await this.#renew(connection)) return undefined;
     const dataVersion = this.#dataVersion;
     const permission = this.#options.brokerPermission();
-    const configs = [...table.values()];
-    if (!this.#fullBody?.dataVersion.equals(dataVersion) || this.#fullBody.permission !== permission) {
+    const configs = [...this.#options.topics.table.values()];
+    if (!this.#isCurrent(this.#fullBody)) {
       this.#fullBody = { dataVersion, permission, encoding: this.#encode(configs, dataVersion) };
     }
-    return this.#register(connection, configs, dataVersion, this.#fullBody.encoding);
+    const receipt = this.#options.forceRegister === undefined ? NO_RECEIPT : undefined;
+    const held = { dataVersion, permission, receipt };
+    const refusal = await this.#register(connection, configs, dataVersion, held, this.#fullBody!.encoding);
+    if (refusal === undefined) this.#held.set(connection, held);
+    return refusal;
+  }
+
+  /** Repeats the last full registration without its body. False unless the name server still has exactly that. */
+  async #renew(connection: Connection): Promise<boolean> {
+    const held = this.#held.get(connection);
+    if (held?.receipt === undefined || !this.#isCurrent(held)) return false;
+    const answer = await this.#send(connection, undefined, { lastReceipt: held.receipt });
+    if (answer.code !== ResponseCode.SUCCESS || receiptIn(answer) !== held.receipt) return false;
+    this.#takeAnswer(connection, answer);
+    return true;
+  }
+
+  #isCurrent(state: TableState | undefined): boolean {
+    return state?.permission === this.#options.brokerPermission() &&
+      state.dataVersion.equals(this.#dataVersion);
   }
 
   #registerSome(connection: Connection, topics: ReadonlySet<string>): Promise<string | undefined> {
@@ -287,43 +325,59 @@ export class Registration {
     return this.#register(connection, configs);
   }
 
-  /** @param fullBody the encoded `configs` if they are all topics */
+  /**
+   * @param held set for a full registration or a part of one, and takes its receipt
+   * @param fullBody the encoded `configs` if they are all topics
+   */
   async #register(
     connection: Connection,
     configs: readonly TopicConfig[],
     dataVersion: DataVersion = this.#dataVersion,
+    held?: HeldTable,
     fullBody?: Promise<Uint8Array>,
   ): Promise<string | undefined> {
-    const { clusterName, brokerName, brokerId, brokerAddress, haAddress } = this.#options;
     const body = await (fullBody ?? this.#encode(configs, dataVersion));
     if (body.length > MAX_BODY_BYTES) {
       const half = Math.ceil(configs.length / 2);
       // Name servers ignore changes under a version they already have, so the first half gets its own.
       const partVersion = new DataVersion(dataVersion.stateVersion, half, dataVersion.counter);
-      return await this.#register(connection, configs.slice(0, half), partVersion) ??
-        await this.#register(connection, configs.slice(half), dataVersion);
+      return await this.#register(connection, configs.slice(0, half), partVersion, held) ??
+        await this.#register(connection, configs.slice(half), dataVersion, held);
     }
-    const answer = await connection.request({
-      code: RequestCode.REGISTER_BROKER,
-      fields: registerBrokerRequest.encode({
-        brokerName,
-        brokerAddr: brokerAddress(),
-        clusterName,
-        haServerAddr: haAddress(),
-        brokerId,
-        heartbeatTimeoutMillis: this.#options.heartbeats?.timeoutMs,
-        enableActingMaster: this.#options.heartbeats !== undefined,
-        compressed: false,
-        bodyCrc32: registrationCrc32(body),
-        __ZONE_NAME: undefined,
-        partial: fullBody === undefined ? true : undefined,
-      }),
-      body,
-    }, this.#options.registerTimeoutMs);
+    const partial = fullBody === undefined ? true : undefined;
+    const answer = await this.#send(connection, body, { partial, lastReceipt: held?.receipt });
     if (answer.code !== ResponseCode.SUCCESS) return refusalOf(answer);
+    if (held !== undefined) held.receipt = receiptIn(answer);
+    this.#takeAnswer(connection, answer);
+    return undefined;
+  }
+
+  #send(
+    connection: Connection,
+    body: Uint8Array | undefined,
+    { partial, lastReceipt }: { partial?: true | undefined; lastReceipt: string | undefined },
+  ): Promise<Command> {
+    const { haAddress, heartbeats, registerTimeoutMs } = this.#options;
+    const fields = registerBrokerRequest.encode({
+      ...this.#identity(),
+      haServerAddr: haAddress(),
+      heartbeatTimeoutMillis: heartbeats?.timeoutMs,
+      enableActingMaster: heartbeats !== undefined,
+      compressed: false,
+      bodyCrc32: body === undefined ? 0 : registrationCrc32(body),
+      __ZONE_NAME: undefined,
+      partial,
+    });
+    return connection.request({
+      code: RequestCode.REGISTER_BROKER,
+      fields: { ...fields, ...receiptRequest.encode({ lastReceipt }) },
+      body,
+    }, registerTimeoutMs);
+  }
+
+  #takeAnswer(connection: Connection, answer: Command): void {
     this.#takeOrderTopics(answer.body);
     this.#options.onAnswer?.(formatAddress(connection.remote), registerBrokerResponse.decode(answer.fields));
-    return undefined;
   }
 
   async #encode(configs: readonly TopicConfig[], dataVersion: DataVersion): Promise<Uint8Array> {
@@ -414,6 +468,10 @@ function orderTopicsOf(body: Uint8Array): string[] {
     if (error instanceof MalformedError) return [];
     throw error;
   }
+}
+
+function receiptIn(answer: Command): string | undefined {
+  return receiptResponse.decode(answer.fields).receipt;
 }
 
 function refusalOf(answer: Command): string {

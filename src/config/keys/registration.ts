@@ -23,8 +23,11 @@ export const registrationArea = area("Name servers", {
     .doc("How often the broker registers. Clamped to 10000–60000."),
   registerBrokerTimeoutMills: key(ms(1), 24000).as("registerTimeoutMs")
     .doc("Timeout for a registration request."),
-  forceRegister: key(flag(), true).as("forceRegister")
-    .doc("Register at every period; otherwise only when a name server has older data."),
+  forceRegister: key(flag(), true)
+    .doc(
+      "If true, all topics are sent at every period; if false, only when a name server has another version. " +
+        "Unless the key is set, an rmq name server that proves that it has these routes is not sent them again.",
+    ),
   enableSingleTopicRegister: key(flag(), false, { live: true }).as("singleTopicRegister")
     .doc("Register a changed topic with a request of its own, which needs name servers of 5.0 or later."),
   enableSplitRegistration: ignoredKey(flag(), false)

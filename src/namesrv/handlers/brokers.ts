@@ -11,7 +11,10 @@ import {
 import {
   brokerHeartbeatRequest,
   brokerIdentityRequest,
+  NO_RECEIPT,
   queryDataVersionResponse,
+  receiptRequest,
+  receiptResponse,
   type RegisterBrokerRequest,
   registerBrokerRequest,
   registerBrokerResponse,
@@ -29,7 +32,9 @@ import type { ChangeQueue } from "../change_queue.ts";
 
 /** A connection's last registration and its result. `text` covers the body through its checksum. */
 interface LastRegistration {
-  readonly text: string;
+  readonly text: string | undefined;
+  /** See `receiptRequest`. */
+  readonly receipt: string | undefined;
   readonly registered: RegistrationResult;
   readonly revision: number;
   readonly settings: unknown;
@@ -45,6 +50,7 @@ export function brokerHandlers(
   settings: () => { readonly orderConfigToBrokers: boolean },
 ): HandlerTable {
   const lastByConnection = new WeakMap<Connection, LastRegistration>();
+  let receiptCount = 0;
 
   /**
    * Brokers repeat their registration every 30 seconds, and parsing thousands of topics is slow. If neither
@@ -56,19 +62,22 @@ export function brokerHandlers(
     checkCrc32(header.bodyCrc32, body);
     const text = header.bodyCrc32 === 0 ? undefined : `${body?.length} ${JSON.stringify(fields)}`;
     const last = lastByConnection.get(connection);
-    if (
-      last !== undefined && last.text === text && last.revision === routes.revisionOf(header.brokerName) &&
-      last.settings === settings()
-    ) {
+    const isInEffect = last?.revision === routes.revisionOf(header.brokerName) &&
+      last.settings === settings();
+    const { lastReceipt } = receiptRequest.decode(fields);
+    const isRenewal = lastReceipt !== undefined && !body?.length;
+    const hasValidReceipt = isInEffect && lastReceipt !== undefined && lastReceipt === last.receipt;
+    if (isRenewal && !hasValidReceipt) return DONE;
+    if (isInEffect && (isRenewal || (text !== undefined && text === last.text))) {
       routes.touch(header.brokerName, header.brokerAddr);
-      return answerOf(last.registered);
+      return answerOf(last);
     }
     const registered = register(request, header);
-    if (text !== undefined) {
-      const revision = routes.revisionOf(header.brokerName);
-      lastByConnection.set(connection, { text, registered, revision, settings: settings() });
-    }
-    return answerOf(registered);
+    const receipt = hasValidReceipt || lastReceipt === NO_RECEIPT ? String(++receiptCount) : undefined;
+    const revision = routes.revisionOf(header.brokerName);
+    const latest = { text, receipt, registered, revision, settings: settings() };
+    lastByConnection.set(connection, latest);
+    return answerOf(latest);
   }
 
   function register(request: Request, header: RegisterBrokerRequest): RegistrationResult {
@@ -90,11 +99,14 @@ export function brokerHandlers(
     return registered;
   }
 
-  function answerOf({ masterAddr, haServerAddr }: RegistrationResult): Response {
+  function answerOf({ registered: { masterAddr, haServerAddr }, receipt }: LastRegistration): Response {
     const orderConfig = settings().orderConfigToBrokers ? kv.list(ORDER_NAMESPACE) : undefined;
     return {
       code: ResponseCode.SUCCESS,
-      fields: registerBrokerResponse.encode({ masterAddr, haServerAddr }),
+      fields: {
+        ...registerBrokerResponse.encode({ masterAddr, haServerAddr }),
+        ...receiptResponse.encode({ receipt }),
+      },
       body: orderConfig && encodeKvTable(orderConfig),
     };
   }

@@ -25,6 +25,16 @@ export type RegisterBrokerRequest = HeaderOf<typeof registerBrokerRequest>;
 export const registerBrokerResponse = header({ haServerAddr: optional(text), masterAddr: optional(text) });
 export type RegisterBrokerResponse = HeaderOf<typeof registerBrokerResponse>;
 
+/**
+ * An rmq extension of REGISTER_BROKER, ignored by Apache. A name server gives a new receipt if `lastReceipt` is
+ * `NO_RECEIPT`, or is that of the connection's last registration and nothing has changed the set's routes since.
+ * So the parts of a split registration earn a receipt only as a whole. A request without a body repeats the
+ * registration of its receipt; if the response has none, the broker must register again.
+ */
+export const receiptRequest = header({ lastReceipt: optional(text) });
+export const receiptResponse = header({ receipt: optional(text) });
+export const NO_RECEIPT = "none";
+
 /** UNREGISTER_BROKER, and QUERY_DATA_VERSION with a DataVersion as body. */
 export const brokerIdentityRequest = header({
   brokerName: text,

@@ -17,8 +17,10 @@ import { eventually, until } from "../../harness/until.ts";
 /** A name server that notes the code of each request, and answers only the first registration. */
 async function notingNameServer() {
   const codes: number[] = [];
-  const note: Handler = ({ code }) => {
+  const lastReceipts: (string | undefined)[] = [];
+  const note: Handler = ({ code, fields }) => {
     codes.push(code);
+    lastReceipts.push(fields?.lastReceipt);
     const isSilent = code === RequestCode.REGISTER_BROKER && codes.length > 1;
     return isSilent ? LATER : { code: ResponseCode.SUCCESS };
   };
@@ -26,7 +28,12 @@ async function notingNameServer() {
   const served = [REGISTER_BROKER, UNREGISTER_BROKER, BROKER_HEARTBEAT, QUERY_DATA_VERSION];
   const dispatch = new Dispatch(new Map(served.map((code) => [code, note])));
   const server = await RemotingServer.listen({ host: "127.0.0.1", port: 0, dispatch });
-  return { codes, pair: `namesrvAddr=127.0.0.1:${server.port}`, [Symbol.asyncDispose]: () => server.close() };
+  return {
+    codes,
+    lastReceipts,
+    pair: `namesrvAddr=127.0.0.1:${server.port}`,
+    [Symbol.asyncDispose]: () => server.close(),
+  };
 }
 
 test("heartbeats can take the form that only 5.x name servers know", async () => {
@@ -37,6 +44,14 @@ test("heartbeats can take the form that only 5.x name servers know", async () =>
     await until(() => nameServer.codes.length > 1);
     assert.equal(nameServer.codes[1], RequestCode.BROKER_HEARTBEAT);
   });
+});
+
+test("a broker asks for a receipt, to save later registrations, unless forceRegister is set", async () => {
+  for (const [pairs, expected] of [[[], "none"], [["forceRegister=true"], undefined]] as const) {
+    await using nameServer = await notingNameServer();
+    await withBroker([nameServer.pair, ...pairs], () => until(() => nameServer.codes.length > 0));
+    assert.equal(nameServer.lastReceipts[0], expected);
+  }
 });
 
 test("a registration times out", async () => {
