@@ -11,6 +11,7 @@ import { freeBrokerPort } from "../interop/ports.ts";
 import { LoopDelayMeter } from "./loop_delay.ts";
 import { lineOf } from "./machine.ts";
 import type { FlushMode } from "./workloads.ts";
+import { RUN_ARGS } from "../harness/runtime.ts";
 
 export interface Peer {
   readonly name: string;
@@ -41,8 +42,7 @@ export const APACHE_VERSION = "5.5.0";
 /** Rebuilds the executable, so that a stale build is never measured. */
 export async function rmqPeer(root: string, executable: string | undefined): Promise<Peer> {
   if (executable === undefined) {
-    const run = "Deno" in globalThis ? ["run", "-A"] : [];
-    await runToEnd(process.execPath, [...run, "build.ts"], { name: "build", cwd: root });
+    await runToEnd(process.execPath, [...RUN_ARGS, "build.ts"], { name: "build", cwd: root });
   }
   const program = executable === undefined ? join(root, "dist", "rmq") : resolve(executable);
   const commit = lineOf("git", ["-C", root, "describe", "--always", "--dirty"]);

@@ -27,6 +27,7 @@ import { freeBrokerPort, freePort } from "../interop/ports.ts";
 import { generator, type LoadReport, runLoad } from "./generator.ts";
 import { loadAverage, machineFacts, processCpuSeconds } from "./machine.ts";
 import { APACHE_VERSION } from "./peers.ts";
+import { RUN_ARGS } from "../harness/runtime.ts";
 
 const HELP = `deno task bench:replication [options]
 
@@ -340,8 +341,7 @@ async function main(): Promise<void> {
   });
   if (options.help) return console.log(HELP);
   if (options.executable === undefined && options.peers.includes("rmq")) {
-    const run = "Deno" in globalThis ? ["run", "-A"] : [];
-    await runToEnd(process.execPath, [...run, "build.ts"], { name: "build", cwd: root });
+    await runToEnd(process.execPath, [...RUN_ARGS, "build.ts"], { name: "build", cwd: root });
   }
   mkdirSync(options.directory, { recursive: true });
   const directory = mkdtempSync(join(options.directory, "bench-"));

@@ -6,7 +6,6 @@ import { once } from "node:events";
 import process from "node:process";
 import { afterEach, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { runtimeName } from "../../src/base/runtime/name.ts";
 import { Consumer } from "../../src/client/consumer.ts";
 import { encodeConsumerList } from "../../src/protocol/bodies/consumer_list.ts";
 import { decodeHeartbeat } from "../../src/protocol/bodies/heartbeat.ts";
@@ -17,6 +16,7 @@ import type { RemotingServer } from "../../src/remoting/server.ts";
 import { until } from "../harness/until.ts";
 import { FakeNameServer, serve } from "./fake_name_server.ts";
 import { DEAD_ADDRESS } from "../harness/dead_address.ts";
+import { RUN_ARGS } from "../harness/runtime.ts";
 
 const STOPPED_EARLY = fileURLToPath(new URL("./stopped_early.ts", import.meta.url));
 
@@ -39,7 +39,7 @@ async function clusterOf(codes: readonly number[], gone: readonly string[] = [])
 
 test("a program exits after stopping consumers that are still starting", async () => {
   const { address } = await clusterOf([RequestCode.HEART_BEAT, RequestCode.UNREGISTER_CLIENT]);
-  const args = [...(runtimeName === "deno" ? ["run", "-A"] : []), STOPPED_EARLY, address];
+  const args = [...RUN_ARGS, STOPPED_EARLY, address];
   const program = spawn(process.execPath, args, { stdio: "ignore" });
   cleanups.push(() => program.kill("SIGKILL"));
   assert.deepEqual(await once(program, "exit"), [0, null]);

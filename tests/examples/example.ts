@@ -7,6 +7,7 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { compileJava, startJava } from "../interop/apache.ts";
 import { Child, PATIENCE_MS } from "../interop/child.ts";
+import { RUN_ARGS } from "../harness/runtime.ts";
 
 const examples = fileURLToPath(new URL("../../examples", import.meta.url));
 
@@ -22,7 +23,7 @@ export function runRmq(...args: string[]): Promise<string[]> {
 
 export async function runScript(path: string, name: string, args: string[]): Promise<string[]> {
   const run = "Deno" in globalThis
-    ? ["run", "-A", `--config=${join(examples, "../deno.json")}`, path]
+    ? [...RUN_ARGS, `--config=${join(examples, "../deno.json")}`, path]
     : ["run", path];
   return await linesOf(new Child(process.execPath, [...run, ...args], { name }));
 }

@@ -8,14 +8,12 @@ import { once } from "node:events";
 import process from "node:process";
 import { atExit } from "../interop/child.ts";
 import { type Host, isOnPath } from "./server.ts";
+import { RUNTIME } from "../harness/runtime.ts";
 
 const SUBNET = "10.99.0";
 /** The address of the test's own process. */
 export const OWN_IP = `${SUBNET}.254`;
 const VARIABLE = "RMQ_TEST_NETWORK";
-
-/** The command that runs a script. */
-export const RUNTIME = "Deno" in globalThis ? [process.execPath, "run", "-A"] : [process.execPath];
 
 const ip = (line: string) => execFileSync("ip", line.split(" "), { stdio: "pipe" });
 

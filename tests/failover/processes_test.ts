@@ -12,8 +12,9 @@ import { type BrokerSite, newBrokerSite, startBroker } from "../interop/servers.
 import { etcdTest } from "./etcd.ts";
 import { PROCESS_FAULTS, suffer } from "./faults.ts";
 import { assertSafe, Load } from "./load.ts";
-import { networkMissing, RUNTIME } from "./network.ts";
+import { networkMissing } from "./network.ts";
 import { BROKER_FILES, SET, Site, TOPIC } from "./site.ts";
+import { RUNTIME } from "../harness/runtime.ts";
 
 etcdTest(
   "nothing acknowledged is lost when the master is killed, or dies after the controllers and its slave",

@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { Child, PATIENCE_MS } from "./child.ts";
+import { RUNTIME } from "../harness/runtime.ts";
 
 const main = fileURLToPath(new URL("../../src/main.ts", import.meta.url));
 
@@ -41,7 +42,7 @@ export async function startRmq(
 export function rmqCommand(): string[] {
   const executable = process.env.RMQ_EXECUTABLE;
   if (executable) return [executable];
-  return "Deno" in globalThis ? [process.execPath, "run", "-A", main] : [process.execPath, "run", main];
+  return [...RUNTIME, main];
 }
 
 function accepts(port: number): Promise<boolean> {

@@ -22,8 +22,8 @@ import { afterEach, beforeEach, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { FileLockedError, findLockHolder, lockFile } from "../../../src/base/runtime/file_lock.ts";
 import { loadFcntl } from "../../../src/base/runtime/libc.ts";
-import { runtimeName } from "../../../src/base/runtime/name.ts";
 import { notLinux, testUnless } from "../../harness/skips.ts";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 const HOLDER = fileURLToPath(new URL("./lock_holder.ts", import.meta.url));
 const JAVA_HOLDER = fileURLToPath(new URL("./TryLock.java", import.meta.url));
@@ -74,7 +74,7 @@ class Holder {
 }
 
 function ours(): Holder {
-  return new Holder(process.execPath, [...(runtimeName === "deno" ? ["run", "-A"] : []), HOLDER, path]);
+  return new Holder(process.execPath, [...RUN_ARGS, HOLDER, path]);
 }
 
 function java(): Holder {

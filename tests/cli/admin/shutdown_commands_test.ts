@@ -9,9 +9,9 @@ import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Rmq } from "./rmq.ts";
 import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 const main = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
-const runtimeArgs = "Deno" in globalThis ? ["run", "-A"] : ["run"];
 
 /** A server in a process of its own. */
 interface Server {
@@ -21,7 +21,7 @@ interface Server {
 
 /** Starts a server and waits until it is ready. */
 function start(...args: string[]): Promise<Server> {
-  const child = spawn(process.execPath, [...runtimeArgs, main, ...args], {
+  const child = spawn(process.execPath, [...RUN_ARGS, main, ...args], {
     env: { ...process.env, RMQ_LOG_DIR: "none" },
     stdio: ["ignore", "pipe", "pipe"],
   });

@@ -10,9 +10,10 @@ import { startTestCluster, type TestCluster } from "../../harness/cluster.ts";
 import { testUnless } from "../../harness/skips.ts";
 import { until } from "../../harness/until.ts";
 import { Rmq } from "./rmq.ts";
+import { RUNTIME } from "../../harness/runtime.ts";
 
 const main = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
-const program = [process.execPath, ..."Deno" in globalThis ? ["run", "-A", "--quiet"] : ["run"], main]
+const program = [...RUNTIME, main]
   .map((word) => `'${word}'`).join(" ");
 const hasScript = spawnSync("script", ["-qec", "true", "/dev/null"]).status === 0;
 const terminalTest = testUnless(!hasScript && "the script command of util-linux is not installed");

@@ -7,14 +7,14 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 const path = (name: string) => fileURLToPath(new URL(name, import.meta.url));
-const runtimeArgs = "Deno" in globalThis ? ["run", "-A"] : ["run"];
 
 /** Runs a source file as a process; `onOutput` sees all that it has printed so far. */
 function runSource(source: string, args: string[], onOutput: (out: string, pid: number) => void = () => {}) {
   return new Promise<{ status: number | null; out: string; err: string }>((resolve, reject) => {
-    const child = spawn(process.execPath, [...runtimeArgs, source, ...args], {
+    const child = spawn(process.execPath, [...RUN_ARGS, source, ...args], {
       stdio: ["ignore", "pipe", "pipe"],
     });
     let [out, err] = ["", ""];

@@ -9,9 +9,9 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { until } from "../../harness/until.ts";
 import { freePort } from "../../interop/ports.ts";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 const main = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
-const runtimeArgs = "Deno" in globalThis ? ["run", "-A"] : [];
 
 test("systemd is told once the process serves, and which process that is", { timeout: 300_000 }, async () => {
   const directory = mkdtempSync(join(tmpdir(), "rmq-systemd-"));
@@ -34,7 +34,7 @@ test("systemd is told once the process serves, and which process that is", { tim
     NOTIFY_SOCKET: join(directory, "socket"),
     RMQ_LOG_DIR: "none",
   };
-  const child = spawn(process.execPath, [...runtimeArgs, main, "namesrv", "-c", file], {
+  const child = spawn(process.execPath, [...RUN_ARGS, main, "namesrv", "-c", file], {
     env,
     stdio: "ignore",
   });

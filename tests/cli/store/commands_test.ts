@@ -39,6 +39,7 @@ import {
   placesOf,
   QUEUE_FILE_BYTES,
 } from "../../store/inspect/planted_store.ts";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 /** A store as a broker leaves it, with tables; copied for each test. */
 let original: string;
@@ -378,8 +379,7 @@ test("dump ends quietly when its output is closed", async () => {
   }
   await live.close();
   const main = fileURLToPath(new URL("../../../src/main.ts", import.meta.url));
-  const runtimeArgs = "Deno" in globalThis ? ["run", "-A"] : ["run"];
-  const child = spawn(process.execPath, [...runtimeArgs, main, "store", "dump", store, "--body"], {
+  const child = spawn(process.execPath, [...RUN_ARGS, main, "store", "dump", store, "--body"], {
     stdio: ["ignore", "pipe", "pipe"],
   });
   let err = "";

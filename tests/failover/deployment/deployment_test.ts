@@ -8,8 +8,9 @@ import { noReleasedExecutable, notAllInterop, notLongRun, testUnless } from "../
 import { apacheMissing } from "../../interop/apache.ts";
 import { runToEnd } from "../../interop/child.ts";
 import { installNode } from "../../interop/grpc/driver.ts";
-import { networkMissing, RUNTIME } from "../network.ts";
+import { networkMissing } from "../network.ts";
 import { isOnPath } from "../server.ts";
+import { RUNTIME } from "../../harness/runtime.ts";
 
 const absent = ["etcd", "ssh", "sshd", "systemctl", "unshare", "setpriv", "flock"].find((program) =>
   !isOnPath(program)

@@ -19,11 +19,12 @@ import {
 import { Child } from "../../interop/child.ts";
 import { Workspace } from "../../interop/servers.ts";
 import { etcdMissing } from "../etcd.ts";
-import { networkMissing, RUNTIME } from "../network.ts";
+import { networkMissing } from "../network.ts";
 import { check } from "./checker.ts";
 import { DEFECTS, rulesBrokenBy } from "./defects.ts";
 import { type Event, History } from "./history.ts";
 import { installJavaClients } from "./java_clients.ts";
+import { RUNTIME } from "../../harness/runtime.ts";
 
 const MAIN = fileURLToPath(new URL("main.ts", import.meta.url));
 const SHORT = ["--minutes=0", `--seed=${SEED}`, "--past-timers=10000", "--pace-ms=200"];

@@ -6,10 +6,10 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { IdleCounts } from "./idle.ts";
+import { RUN_ARGS } from "../../harness/runtime.ts";
 
 function argumentsToRun(file: string): string[] {
-  const path = fileURLToPath(new URL(file, import.meta.url));
-  return "Deno" in globalThis ? ["run", "-A", "--no-check", path] : [path];
+  return [...RUN_ARGS, fileURLToPath(new URL(file, import.meta.url))];
 }
 
 /** Runs the simulation in a process of its own, because it replaces parts of the runtime. */

@@ -17,6 +17,7 @@ import { WHAT_ALL_ADDS } from "./core.ts";
 import { findJobs, type Job, schedule, type Scope } from "./plan.ts";
 import { groups, killGroup, killGroupsAtExit } from "./process_groups.ts";
 import { type Counts, failedTestsOf, type Outcome, readOutcome } from "./summary.ts";
+import { DENO_OPTIONS } from "../runtime.ts";
 
 const BUN = "bun@1.4.5";
 const JOB_TIMEOUT_MS = 25 * 60_000;
@@ -42,7 +43,7 @@ const scope = scopeOf();
 const interop = scope === "core" || scope === "quick" ? "none" : process.env.RMQ_INTEROP ?? defaultLevel;
 const [runtime, ...testArgs] = options.bun
   ? [bunPath(), "test", "--timeout=120000"]
-  : [process.execPath, "test", "-A", "--no-check", "--preload=./tests/harness/uncaught.ts"];
+  : [process.execPath, "test", ...DENO_OPTIONS, "--no-check", "--preload=./tests/harness/uncaught.ts"];
 const finished = new Set<Job>();
 /** The tests that failed in the last try of a job that had failures. */
 const failedTests = new Map<Job, string[]>();
