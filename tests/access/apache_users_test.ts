@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readApacheUsers } from "../../src/access/users/apache_users.ts";
+import { openUsers, usersOnDisk } from "../../src/access/users/open.ts";
 import { checksumOf } from "../../src/base/rocksdb/encoding.ts";
 import { allow, deny, inDirectory } from "./closed_broker.ts";
 
@@ -81,4 +82,26 @@ test("rules keep their resources, actions and addresses, and an unknown number s
       /2 stands for none of All, Pub,/,
     );
     assert.throws(() => rulesOf({ entries: [entry(4, 2, [3])] }), /stands for none of Custom, Default/);
+  }));
+
+test("Apache's users are taken over once, and a database that can't be read stops the start if users are checked", () =>
+  inDirectory(async (directory) => {
+    const settings = {
+      initialUser: { accessKey: "root", secretKey: "configured" },
+      innerCredentials: undefined,
+      passwordKeyFile: "",
+    };
+    const open = (onImportError?: () => []) =>
+      openUsers(usersOnDisk(join(directory, "users.json")), settings, [], onImportError);
+    writeDatabase(join(directory, "users"), { root: { password: "p", userType: 9 } });
+    await assert.rejects(open(), /Apache's users in .* can't be read: 9 stands for none of Super, Normal/);
+    assert.equal((await open(() => [])).isEdited, false);
+    writeDatabase(join(directory, "users"), {
+      root: { password: "stored", userType: 1 },
+      team: { password: "p" },
+    });
+    const users = await open();
+    assert.deepEqual([users.get("root")!.secret, users.isEdited], ["stored", true]);
+    users.delete("team");
+    assert.equal((await open()).get("team"), undefined);
   }));

@@ -7,8 +7,9 @@ import { parseAclFile } from "../../src/access/plain/acl_file.ts";
 import { plainScheme } from "../../src/access/plain/scheme.ts";
 import { parseWhiteList } from "../../src/access/plain/white_list.ts";
 import { RuleSet } from "../../src/access/users/rules.ts";
-import { parseIp } from "../../src/remoting/host_address.ts";
 import type { Rule } from "../../src/protocol/bodies/users.ts";
+import { parseIp } from "../../src/remoting/host_address.ts";
+import { allow, deny } from "./closed_broker.ts";
 
 const ruleOn = (resource: string, given: Partial<Rule> = {}): Rule => ({
   policyType: "Custom",
@@ -219,4 +220,71 @@ test("an account's own entries replace its defaults, which open no internal topi
     undefined,
     false,
   ]);
+});
+
+test("a pattern denies the messages of internal topics, but allows only to look at those topics", () => {
+  const decides = (rule: Rule) =>
+    (["Pub", "Sub", "Get"] as const).filter((action) =>
+      new RuleSet([rule]).deciding(onTopic("rmq_sys_x", action), undefined)
+    ).join();
+  assert.deepEqual(
+    [allow("Topic:rmq*", "All"), deny("Topic:rmq*", "All"), allow("Topic:rmq_sys_x", "All")].map(decides),
+    ["Get", "Pub,Sub,Get", "Pub,Sub,Get"],
+  );
+  assert.ok(new RuleSet([allow("Group:*", "Sub")]).deciding(onGroup("rmq_sys_x", "Sub"), undefined));
+});
+
+test("a group's rule decides on its dead letters only if no rule names them, and from its own addresses", () => {
+  const ofGroup = { ...allow("Group:G", "Get"), sourceIps: ["10.0.0.1"] };
+  const decision = (host: string | undefined, ...others: Rule[]) =>
+    new RuleSet([ofGroup, ...others]).deciding(
+      onTopic("%DLQ%G", "Sub"),
+      host === undefined ? undefined : parseIp(host),
+    )?.decision;
+  assert.deepEqual([
+    decision("10.0.0.1"),
+    decision("10.0.0.2"),
+    decision(undefined),
+    decision("10.0.0.1", deny("Topic:%DLQ%*", "Sub")),
+  ], ["Allow", undefined, "Allow", "Deny"]);
+});
+
+test("equal rules have one text in any order, and of two for one resource the last counts", () => {
+  const rules = ["Topic:a", "Topic:bb", "Topic:c", "Group:a", "Topic:a*", "Topic:b*"].map((resource) =>
+    ruleOn(resource)
+  );
+  const set = new RuleSet([ruleOn("topic:a", { decision: "Deny" }), ...rules]);
+  assert.equal(set.text, new RuleSet(rules.toReversed()).text);
+  assert.deepEqual(set.list.map(({ resource }) => resource), [
+    "Group:a",
+    "Topic:a",
+    "Topic:bb",
+    "Topic:c",
+    "Topic:a*",
+    "Topic:b*",
+  ]);
+});
+
+test("a rule on an MQTT topic covers that topic alone, and none of a RocketMQ client", () => {
+  const covers = (resource: string, need: Need) =>
+    new RuleSet([ruleOn(resource)]).deciding(need, undefined) !== undefined;
+  assert.deepEqual([
+    covers("Topic:a/b", onMqtt("a/b", "x/y")),
+    covers("Topic:a/b", onMqtt("a/bc", "x")),
+    covers("Topic:a/*", onTopic("a", "Pub")),
+    covers("Topic:a/*", onMqtt("b/a/", "x")),
+  ], [true, false, false, false]);
+  assert.ok(covers("Group:a/b", onGroup("a/b", "Pub")));
+});
+
+test("the sets of rules that are kept for sharing are small and few", () => {
+  const rulesOf = (count: number, name = "T") =>
+    Array.from({ length: count }, (_, at) => ruleOn(`Topic:${name}${at}`));
+  assert.deepEqual(
+    [32, 33].map((count) => RuleSet.shared(rulesOf(count)) === RuleSet.shared(rulesOf(count))),
+    [true, false],
+  );
+  const first = RuleSet.shared(rulesOf(1));
+  for (let count = 0; count < 256; count++) RuleSet.shared(rulesOf(1, `other${count}`));
+  assert.notEqual(RuleSet.shared(rulesOf(1)), first);
 });

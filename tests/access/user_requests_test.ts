@@ -6,9 +6,10 @@ import { COPY_FIELD } from "../../src/access/users/copy_parts.ts";
 import { userHandlers } from "../../src/access/users/requests.ts";
 import { userOf } from "../../src/access/users/user.ts";
 import { Users } from "../../src/access/users/users.ts";
-import { aclToJson } from "../../src/protocol/bodies/users.ts";
+import { leafOf } from "../../src/base/collections/sum_tree.ts";
+import { aclToJson, PAGE_COUNT_FIELD, PAGE_FIELD } from "../../src/protocol/bodies/users.ts";
 import type { Fields } from "../../src/protocol/header.ts";
-import { encodeJson } from "../../src/protocol/java_json.ts";
+import { encodeJson, parseJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { logged } from "../harness/logged.ts";
 import { bodyBytes, MemoryConnection } from "../harness/memory_connection.ts";
@@ -161,4 +162,52 @@ test("lists are sorted and filtered, and show passwords only to a super user", a
   for (const filter of ["subjectFilter", "resourceFilter"]) {
     assert.deepEqual(await server.ask("AUTH_LIST_ACL", { [filter]: "root" }), []);
   }
+});
+
+test("a small table is one page, and a later page is one of 256 branches", async () => {
+  const server = new Server();
+  const handlers = new Map(
+    userHandlers({ users: server.users, takesRepeats: () => false, superUserOf: () => undefined }),
+  );
+  const pageOf = async (page: number) => {
+    const answer = await new MemoryConnection().ask(handlers, {
+      code: RequestCode.AUTH_LIST_USERS,
+      fields: { [PAGE_FIELD]: `${page}` },
+    });
+    return [(parseJson(bodyBytes(answer)) as Fields[]).map(({ username }) => username), answer.fields];
+  };
+  assert.deepEqual(await pageOf(0), [["root", "team"], undefined]);
+  assert.deepEqual(await pageOf(Math.floor(leafOf("team") / 256)), [["team"], { [PAGE_COUNT_FIELD]: "256" }]);
+});
+
+test("anybody may create the first super user, and afterwards only a super user changes anything", async () => {
+  const server = Object.assign(new Server(), { isSignedByRoot: false });
+  server.users.delete("root");
+  const create = (username: string) =>
+    server.ask("AUTH_CREATE_USER", { username }, { password: "p", userType: "Super" });
+  assert.deepEqual([await create("first"), await create("second")], [
+    "ok",
+    "Changing users and rules needs the signature of a super user.",
+  ]);
+  assert.deepEqual([
+    await server.ask("AUTH_GET_USER", { username: "second" }),
+    await server.ask("AUTH_GET_USER", {}),
+  ], ["ok", "The username is blank"]);
+});
+
+test("the audit log names who was changed, and which rules", async () => {
+  const server = new Server();
+  const lines = await logged(async () => {
+    await server.ask(
+      "AUTH_CREATE_ACL",
+      { AccessKey: "root" },
+      aclToJson({ username: "team", rules: [allow("Topic:u", "Pub")] }),
+    );
+    await server.ask("AUTH_DELETE_ACL", { subject: "User:team", resource: "Topic:u" });
+    await server.ask("AUTH_DELETE_USER", { username: "team" });
+  }, "info");
+  assert.match(
+    lines.join("\n"),
+    /User:root .*User:team.*Topic:u.*\n.*Custom rule for Topic:u of User:team.*\n.*deleted User:team/,
+  );
 });

@@ -2,8 +2,14 @@
 /** The arithmetic of rates and holdings, on a clock that the test moves. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fetchQuotas, KNOWN_VERSION_FIELD } from "../../../src/access/quotas/copy.ts";
+import { quotaMetrics } from "../../../src/access/quotas/metrics.ts";
 import { Quotas } from "../../../src/access/quotas/quotas.ts";
 import { RateWaits } from "../../../src/access/quotas/waits.ts";
+import { COUNTED_ELSEWHERE, EXCEEDED_FIELD } from "../../../src/protocol/bodies/quotas.ts";
+import { encodeJson } from "../../../src/protocol/java_json.ts";
+import { liteQueueOf } from "../../../src/protocol/lite.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { turns } from "../../harness/until.ts";
 
@@ -151,4 +157,123 @@ test("a wait ends once, never early, and in a flood as soon as its connection ha
   assert.equal(await endedAfter(0), "");
   add("open", 100);
   assert.equal(await endedAfter(0), "closed");
+});
+
+test("a user holds up to its limit, keeps what it has, and gets room back", () => {
+  const { quotas } = quotasOf({ "User:shop": { sessions: 3 }, "User:*": { sessions: 1, liteTopics: 0 } });
+  const room = (user?: string) =>
+    [1, 2, 3, 4].filter((more) => quotas.hasRoom(user, "sessions", more)).length;
+  assert.deepEqual(["shop", "other", "admin", "", undefined].map(room), [3, 1, 4, 4, 4]);
+  assert.deepEqual([quotas.hasRoom("shop", "liteTopics"), quotas.limits("shop", "subscriptions")], [
+    false,
+    false,
+  ]);
+  const roomAfter = (change: number) => (quotas.hold("shop", "sessions", change), room("shop"));
+  assert.deepEqual([2, 5].map(roomAfter), [1, 0]);
+  assert.deepEqual([0, -1].map((more) => quotas.hasRoom("shop", "sessions", more)), [true, true]);
+  const { code, fields } = quotas.refusal("shop", "sessions", 1, ResponseCode.NO_PERMISSION)!;
+  assert.deepEqual([code, fields], [ResponseCode.NO_PERMISSION, { [EXCEEDED_FIELD]: "sessions" }]);
+  assert.deepEqual([-5, -2].map(roomAfter), [1, 3]);
+  quotas.stop();
+  assert.equal(room("shop"), 4);
+});
+
+test("a lite topic counts as its parent, and traffic that another server has counted not at all", () => {
+  const { quotas } = quotasOf({ "Topic:T": { sendBytes: 1000, consumeMessages: 5 } });
+  assert.equal(
+    quotas.meter("consume", undefined, liteQueueOf("T", "a"))!.tightestText,
+    "Topic:T consumeMessages=5",
+  );
+  assert.equal(quotas.meter("send", COUNTED_ELSEWHERE, "T"), undefined);
+  const meter = quotas.meter("send", undefined, "T")!;
+  meter.reserve(5000);
+  assert.deepEqual([meter.messageRate, meter.waitMs, quotas.covers("shop")], [Infinity, 0, false]);
+});
+
+test("a change of any quota ends the waits and is announced, and a limit that stays keeps its counts", async () => {
+  const table = { "User:shop": { sendMessages: 1 } };
+  const { quotas, clock } = quotasOf(table);
+  const meter = quotas.meter("send", "shop", "T")!;
+  const events: string[] = [];
+  quotas.onChange(() => events.push("changed"));
+  for (const name of ["a", "b"]) quotas.delay(meter, 9000, () => events.push(name));
+  assert.deepEqual([meter.tightest.waitingCount, clock.timerCount], [2, 1]);
+  quotas.use(tableOf({ ...table, "Topic:U": {} }));
+  await turns(1);
+  assert.deepEqual([events, meter.tightest.waitingCount, clock.timerCount, [...quotas.uses()][0].delayed], [
+    ["changed", "a", "b"],
+    0,
+    0,
+    2,
+  ]);
+  quotas.delay(meter, 9000, () => events.push("later"));
+  clock.advance(9000);
+  assert.equal(events.at(-1), "later");
+});
+
+test("a crowd of users costs none of them its debt or more than its second of credit", () => {
+  const { quotas, clock } = quotasOf({ "User:*": { sendMessages: 10 } });
+  const waitAfter = (user: string, count: number) => {
+    const meter = quotas.meter("send", user, "T")!;
+    meter.add(count, 0);
+    return meter.waitMs;
+  };
+  clock.advance(5000);
+  assert.deepEqual([waitAfter("half", 5), waitAfter("debtor", 15)], [0, 500]);
+  for (let count = 0; count < 1100; count++) waitAfter(`${count}`, 0);
+  assert.deepEqual([waitAfter("half", 6), waitAfter("debtor", 0)], [100, 500]);
+});
+
+test("the metrics show totals and waits of rates, and what a named user holds", () => {
+  const { quotas } = quotasOf({ "User:shop": { sendMessages: 9, sessions: 4 }, "User:*": { sessions: 1 } });
+  quotas.meter("send", "shop", "T")!.add(3, 0);
+  quotas.hold("shop", "sessions", 2);
+  quotas.refusal("other", "sessions", 2);
+  const page = {};
+  const samples = quotaMetrics(quotas).map((
+    family,
+  ) => [
+    family.name,
+    Array.from(family.samples(page), ({ labels, value }) => `${Object.values(labels)}=${value}`).join(" "),
+  ]);
+  assert.deepEqual(Object.fromEntries(samples), {
+    rmq_quota_limit: "user,shop,sendMessages=9 user,shop,sessions=4 user,*,sessions=1",
+    rmq_quota_used_total: "user,shop,sendMessages=3",
+    rmq_quota_held: "user,shop,sessions=2",
+    rmq_quota_delayed_total: "user,shop,sendMessages=0",
+    rmq_quota_rejected_total: "user,shop,sendMessages=0 user,shop,sessions=0 user,*,sessions=1",
+  });
+});
+
+test("a copy of the quotas is taken unless it is the same, is of a new disk, or a change has overtaken it", async () => {
+  const own = new Quotas(new ManualClock());
+  assert.deepEqual([own.isActive, own.table], [false, { quotas: [], isEdited: false }]);
+  const table = tableOf({ "User:shop": { sessions: 1 } });
+  const fetched = (answer: object | null, meanwhile = () => {}) =>
+    fetchQuotas(own, {
+      async body(_, fields) {
+        assert.equal(fields[KNOWN_VERSION_FIELD], own.version);
+        meanwhile();
+        return answer && encodeJson(answer);
+      },
+    });
+  assert.deepEqual(await fetched(table), table);
+  assert.deepEqual([
+    await fetched(null),
+    await fetched(own.table),
+    await fetched(table, () => own.use(tableOf({}))),
+  ], [undefined, undefined, undefined]);
+  assert.notEqual(own.version, new Quotas(new ManualClock()).version, "an emptied table is no new one");
+});
+
+test("closed connections are looked for again only once the waits have doubled", () => {
+  const waits = new RateWaits(new ManualClock());
+  let endedCount = 0;
+  const endedAfter = (count: number, closed: boolean) => {
+    for (; count > 0; count--) waits.add(100, () => endedCount++, { closed });
+    return endedCount;
+  };
+  for (let count = 0; count < 2000; count++) waits.add(100, () => {})();
+  assert.deepEqual([endedAfter(1000, false), endedAfter(24, true), endedAfter(1, true)], [0, 0, 24]);
+  assert.deepEqual([endedAfter(999, true), endedAfter(1, true)], [24, 1024]);
 });

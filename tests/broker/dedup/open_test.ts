@@ -15,14 +15,17 @@ const LOG = Buffer.concat(
     recordBytes(fields(new Uint8Array(100 - OVERHEAD_BYTES)), { physicalOffset })
   ),
 );
-const configOf = (window: string) => topicConfig("T", { attributes: new Map([["dedup.window", window]]) });
+const configOf = (window: string, topic = "T") =>
+  topicConfig(topic, { attributes: new Map([["dedup.window", window]]) });
 
 /** The saved table covers the log up to 100, and the log ends at 200. */
-function opened({ isSlave = false, controllerMode = true } = {}) {
+function opened(
+  { isSlave = false, controllerMode = true, windows = { T: "1m" } as Record<string, string> } = {},
+) {
   const clock = new ManualClock();
   const recent = new RecentMessages();
   const saves: number[] = [];
-  const coverage = { seed: 1, endOffset: 100, windows: [["T", 60_000, 0]] };
+  const coverage = { seed: 1, endOffset: 100, windows: [["T", 60_000, 0], ["Late", 60_000, 50]] };
   Object.assign(recent.saved, {
     load: (_place, _table, _now, fits) => fits(coverage) ? coverage : undefined,
     save: (_place, _table, { endOffset }) => saves.push(endOffset),
@@ -39,7 +42,7 @@ function opened({ isSlave = false, controllerMode = true } = {}) {
   };
   const hooks = { change: (_: unknown[]) => {}, stop: () => Promise.resolve() };
   const topics = {
-    table: new Map([["T", configOf("1m")]]),
+    table: new Map(Object.entries(windows).map(([topic, window]) => [topic, configOf(window, topic)])),
     has: () => true,
     onChange: (one) => hooks.change = one,
   };
@@ -53,7 +56,7 @@ function opened({ isSlave = false, controllerMode = true } = {}) {
     return saves.splice(0);
   };
   const endReads = () => (reads.resolve(), turns(2));
-  return { dedup, recent, hooks, saves, round, endReads };
+  return { dedup, recent, clock, hooks, saves, round, endReads };
 }
 
 test("a master holds sends and claims no more than it has read, and afterwards all that it has written", async () => {
@@ -84,4 +87,66 @@ test("a member that is a slave reads what it has copied, and saves nothing for a
 test("a classic slave keeps no table", async () => {
   const { recent, round } = opened({ isSlave: true, controllerMode: false });
   assert.deepEqual([await round(), recent.table], [[], undefined]);
+});
+
+test("the saved table is taken only if it has every window at its full length", async () => {
+  const seedWith = async (windows: Record<string, string>) => {
+    const { recent, hooks, endReads } = opened({ windows });
+    const state = [recent.seed === 1, recent.sinceOffsets.get("Late")];
+    await Promise.all([hooks.stop(), endReads()]);
+    return state;
+  };
+  for (const windows of [{ T: "1m" }, { T: "59s", Late: "1m" }]) {
+    assert.deepEqual(await seedWith(windows), [true, 50]);
+  }
+  for (const windows of [{ T: "61s", Late: "1m" }, { T: "1m", New: "1s" }]) {
+    assert.deepEqual(await seedWith(windows), [false, undefined]);
+  }
+});
+
+test("a broker without windows has no table, no timer and no waiting sends, until a topic gets one", async () => {
+  const { dedup, recent, clock, hooks, round } = opened({ windows: {} });
+  const metrics = () => dedup.metrics.map((family) => [...family.samples()][0].value);
+  assert.deepEqual([recent.table, clock.timerCount, dedup.held.isHolding, metrics()], [undefined, 0, false, [
+    0,
+    0,
+    0,
+  ]]);
+  for (const window of ["1m", "2m"]) hooks.change([configOf(window)]);
+  recent.table!.add(1, 1, 1, 1);
+  assert.deepEqual([clock.timerCount, metrics()[2]], [1, 1 / recent.table!.capacity]);
+  assert.deepEqual([await round(), recent.table!.count], [[200], 0]);
+  hooks.change([topicConfig("T")]);
+  assert.deepEqual(await round(300), []);
+  await hooks.stop();
+  assert.equal(clock.timerCount, 0);
+  assert.deepEqual(dedup.metrics.map(({ type, hasFractions }) => [type, hasFractions]), [["counter", false], [
+    "counter",
+    false,
+  ], ["gauge", true]]);
+});
+
+test("a round saves the table only if it is more than a megabyte behind, and a stop if it is behind at all", async () => {
+  const { recent, hooks, saves, round, endReads } = opened();
+  await endReads();
+  recent.saved.isBehind = ({ endOffset }, bytes) => endOffset - 100 > bytes;
+  assert.deepEqual([await round(100 + 2 ** 20), await round(101 + 2 ** 20), await round(200)], [[], [
+    101 + 2 ** 20,
+  ], []]);
+  await hooks.stop();
+  assert.deepEqual(saves, [200]);
+});
+
+test("a master that steps down claims only the windows that it has had from the start", async () => {
+  const { recent, hooks, endReads } = opened();
+  await endReads();
+  hooks.change([configOf("1m", "New")]);
+  await hooks.stop();
+  assert.deepEqual([...recent.windowsMs], [["T", 60_000]]);
+});
+
+test("a slave that stops claims no more than it has read", async () => {
+  const { recent, hooks, round, endReads } = opened({ isSlave: true });
+  await Promise.all([round(400), hooks.stop(), endReads()]);
+  assert.equal(recent.coveredOffset, 100);
 });

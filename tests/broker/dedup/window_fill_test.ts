@@ -8,8 +8,10 @@ import { LogReader, offsetBefore } from "../../../src/broker/dedup/log_reader.ts
 import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
 import { topicRanges } from "../../../src/broker/dedup/topic_ranges.ts";
 import { WindowFill } from "../../../src/broker/dedup/window_fill.ts";
-import { Windows } from "../../../src/broker/dedup/windows.ts";
+import { draftHashOf, Windows } from "../../../src/broker/dedup/windows.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { encodeProperties } from "../../../src/protocol/message/properties.ts";
+import { frameRecord, type RecordFrame } from "../../../src/protocol/message/record.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -127,7 +129,7 @@ function newFill(sizeMb: number, recent = new RecentMessages()) {
   const fill = new WindowFill({ store: store as never, clock, recent, windows });
   const setWindow = (window?: string) => windows.update([configOf("T", window)], () => true, 0);
   const catchUp = async () => (await fill.catchUp(), asked.splice(0).join());
-  return { fill, store, recent, setWindow, catchUp };
+  return { fill, store, recent, windows, setWindow, catchUp };
 }
 
 test("the log is read from the window's start, then only its new part, and anew for a longer window", async () => {
@@ -237,4 +239,81 @@ test("at most 64 MB of sends wait, and they go on in order, or all fail at a sto
     ]);
     if (isStopped) assert.throws(() => add("d", 0), { code });
   }
+});
+
+test("a record gets the hash that its send gets, under the topic for which it waits", () => {
+  const recent = new RecentMessages();
+  const windows = new Windows(recent, 2800, new ManualClock(2000));
+  windows.update([configOf("T", "5s")], () => true, 0);
+  const cases: [topic: string, properties: Record<string, string>, hasEntry: boolean][] = [
+    ["T", { UNIQ_KEY: "a", REAL_TOPIC: "U", TIMER_DEL_UNIQKEY: "x" }, true],
+    ["U", { UNIQ_KEY: "b", REAL_TOPIC: "T" }, false],
+    ["T", {}, false],
+    ["SCHEDULE_TOPIC_XXXX", { DEDUP_KEY: "c", REAL_TOPIC: "T" }, true],
+    ["rmq_sys_wheel_timer", { UNIQ_KEY: "d", REAL_TOPIC: "U" }, false],
+    ["rmq_sys_wheel_timer", { TIMER_DEL_UNIQKEY: "e", REAL_TOPIC: "T" }, true],
+  ];
+  for (const [physicalOffset, [topic, given, hasEntry]] of cases.entries()) {
+    const propertyMap = new Map(Object.entries(given));
+    const record = fields("body", { topic, properties: encodeProperties(propertyMap) });
+    const bytes = Buffer.concat([Buffer.alloc(7), recordBytes(record, { physicalOffset })]);
+    windows.addRecord(frameRecord(bytes, 7, false) as RecordFrame, bytes);
+    const hash = draftHashOf(windows.of("T")!, { ...record, propertyMap } as never);
+    assert.deepEqual(hash === undefined ? [] : windows.offsetsOf(hash), hasEntry ? [physicalOffset] : []);
+  }
+  assert.equal(recent.table!.count, 3);
+});
+
+test("the reader takes a block at a time, skips the blank end of a file, and drops what is no longer wanted", async () => {
+  const bytes = Buffer.alloc(2 * MB);
+  for (const physicalOffset of [0, 100, 300]) {
+    recordBytes(fields(new Uint8Array(100 - OVERHEAD_BYTES)), { physicalOffset }).copy(bytes, physicalOffset);
+  }
+  bytes.writeInt32BE(2 * MB - 200, 200);
+  bytes.writeUInt32BE(0xcbd43194, 204);
+  const read = async (endOffset: number, ...answers: boolean[]) => {
+    const [counts, found]: number[][] = [[], []];
+    const readLog = async (
+      target: Buffer,
+      at: number,
+      offset: number,
+      count: number,
+    ) => (counts.push(count), bytes.copy(target, at, offset, offset + count));
+    const reader = new LogReader(
+      { minPhysicalOffset: 0, nextLogFileOffset: () => 2 * MB, readLog } as never,
+      (frame) => void found.push(frame.physicalOffset),
+    );
+    return [await reader.read(0, endOffset, () => answers.shift() ?? true), counts, found];
+  };
+  assert.deepEqual(await read(2 * MB), [2 * MB, [512 * KB], [0, 100]]);
+  assert.deepEqual(await read(100), [100, [100], [0]]);
+  assert.deepEqual([await read(200, false), await read(200, true, false)], [[0, [], []], [0, [200], []]]);
+});
+
+test("a queue with a hole leaves the rest of the log to be read whole, with a warning", async () => {
+  const log = {
+    dispatchedOffset: 9 * MB,
+    queueIdsOf: () => [0],
+    maxOffset: () => 9,
+    offsetByTime: () => 0,
+    placeInOrder: (_: string, _queueId: number, at: number) =>
+      at === 3 ? undefined : { physicalOffset: at * MB, size: KB },
+  };
+  const lines = await logged(() =>
+    assert.deepEqual([...topicRanges(log as never, ["T"], { start: 0, end: 9 * MB })], [
+      { start: 0, end: KB },
+      { start: MB, end: MB + KB },
+      { start: MB + KB, end: 9 * MB },
+    ])
+  );
+  assert.match(lines.join(), /queue 0 of T has no entry at 3/);
+});
+
+test("the log is read from the start of the longest of several windows", async () => {
+  const recent = new RecentMessages();
+  const { fill, catchUp, windows } = newFill(40, recent);
+  windows.update([configOf("A", "3s"), configOf("B", "7s"), configOf("C", "1s")], () => true, 0);
+  assert.equal(await catchUp(), "32,36");
+  windows.update([configOf("C", "2s")], () => true, 0);
+  assert.ok(fill.isWider);
 });
