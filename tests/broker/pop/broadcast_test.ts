@@ -2,12 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MAX_MEMBERS_PER_GROUP } from "../../../src/broker/pop/broadcast/members.ts";
+import { attemptsAfter, dueMsOf } from "../../../src/broker/pop/cursors/lease.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
+import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { clientIdOfName, groupOfName, memberNameOf } from "../../../src/protocol/broadcast.ts";
 import { MAX_CLIENT_ID_LENGTH } from "../../../src/protocol/headers/pop.ts";
+import { POP_FROM } from "../../../src/protocol/pop_start.ts";
+import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
+import { until } from "../../harness/until.ts";
 import { bodiesOf, messagesOf, PopParts } from "./parts.ts";
 
 const SECOND = 1000;
@@ -326,4 +331,114 @@ test("a client that was there while its group shared gets nothing again, unlike 
   assert.deepEqual(first.map(({ body, reconsumeTimes }) => body + reconsumeTimes), ["held0", "unread0"]);
   assert.deepEqual(await consume(parts, "b", { joinedTime }), ["unread"]);
   assert.deepEqual(await consume(parts, "later", { initMode: "0" }), ["held", "done", "unread"]);
+});
+
+test("the first member takes over the group's leases as ended and without an attempt, and keeps their order", async () => {
+  await using parts = await broker("shared");
+  const { cursors } = parts.pop;
+  await parts.send("T", [..."abc"]);
+  await parts.popNow({ header: { order: "true", maxMsgNums: "2", renewed: "true" } });
+  deliver(parts, "broadcast");
+  await parts.ask(RequestCode.NOTIFICATION, parts.popping(as("b")));
+  const { pending, next, isOrdered } = cursors.find("T", memberNameOf("G", "b"), 0)!;
+  const leases = [...pending].map((
+    [offset, one],
+  ) => [offset, dueMsOf(one), attemptsAfter(one), one.renewalMs]);
+  assert.deepEqual([leases, next, isOrdered], [[[0, 0, 0, 0], [1, 0, 0, 0]], 2, true]);
+  assert.deepEqual([cursors.find("T", "G", 0), parts.parts.offsets.query("G", "T", 0)], [undefined, 0]);
+});
+
+test("a new member gets the resent letters that any present member has not finished, in their order", async () => {
+  await using parts = await broker();
+  const RETRIES = "%RETRY%G_T";
+  for (const id of ["a@1", "b"]) await consume(parts, id);
+  parts.parts.createTopic(RETRIES);
+  await parts.send(RETRIES, [..."01234"]);
+  const leaving = async (receiver: string, maxMsgNums: string, kept: string) => {
+    for (const message of await parts.popNow(as(receiver, { maxMsgNums }))) {
+      if (!kept.includes(message.body)) await parts.ack(message, "G", { receiver });
+    }
+  };
+  await leaving("a@1", "5", "24");
+  await leaving("b", "3", "0");
+  assert.deepEqual(await consume(parts, "new"), ["0", "2", "3", "4"]);
+});
+
+test("a member can't start while cursors can't be changed, and gets no offset from the attempt", async () => {
+  await using parts = await broker();
+  await consume(parts, "b");
+  parts.parts.createTopic("%RETRY%G_T");
+  parts.parts.store.fence("replaced");
+  for (const id of ["a@1", "b"]) {
+    assert.equal((await parts.popRaw(as(id))).code, ResponseCode.POLLING_TIMEOUT);
+  }
+  assert.deepEqual(["a@1", "b"].map((id) => parts.parts.offsets.topicsOf(memberNameOf("G", id))), [[], [
+    "T",
+  ]]);
+  parts.clients = [];
+  await parts.pass(12 * SECOND);
+  assert.deepEqual(membersOf(parts), ["b", "a@1"], "nor is any forgotten");
+});
+
+test("a member starts at the time that its group names, if that is earlier, and one member's start holds for every queue", async () => {
+  await using parts = await broker();
+  const { clock, groups, topics } = parts.parts;
+  topics.update(topicConfig("T", { readQueueNums: 2, writeQueueNums: 2 }));
+  await parts.send("T", ["old"]);
+  clock.holdUp(1);
+  groups.update({ ...groupConfig("G"), attributes: new Map([[`+${POP_FROM}`, String(clock.nowMs())]]) });
+  await parts.parts.send({ topic: "T", body: "wanted", header: { queueId: "1" } });
+  clock.holdUp(9 * SECOND);
+  assert.deepEqual(await consume(parts, "b", { queueId: "0" }), []);
+  clock.holdUp(9 * SECOND);
+  assert.deepEqual(await consume(parts, "b"), ["wanted"]);
+});
+
+test("the group's offset follows its slowest present member both ways, and a reset that they have taken ends", async () => {
+  await using parts = await broker();
+  const { pop: { members, cursors }, parts: { offsets } } = parts;
+  for (const id of ["a@1", "b"]) await consume(parts, id);
+  await parts.send("T", [..."xyz"]);
+  await consume(parts, "a@1");
+  await consume(parts, "b", { maxMsgNums: "1" });
+  await cursors.flush();
+  const followed = (...ids: string[]) => {
+    parts.clients = ids.map((clientId) => ({ clientId }));
+    members.follow("G", "T");
+    return offsets.query("G", "T", 0);
+  };
+  offsets.reset("G", "T", 0, 0);
+  assert.deepEqual([followed("a@1"), followed("a@1", "b"), offsets.pendingReset("G", "T", 0)], [
+    3,
+    1,
+    undefined,
+  ]);
+  assert.deepEqual([members.slowestIn("T", "other", 0), members.slowestIn("U", "G", 0)], ["other", "G"]);
+});
+
+test("a member that expires while its group shares leaves the group's offsets alone", async () => {
+  await using parts = await broker();
+  await consume(parts, "b");
+  deliver(parts, "shared");
+  await parts.pass(10 * SECOND);
+  assert.deepEqual([parts.parts.offsets.groups(), parts.parts.offsets.query("G", "T", 0)], [["G"], 0]);
+});
+
+test("a retry wakes the waiting pops of members, and a pause forgets members until the next start finds them", async () => {
+  await using parts = await broker();
+  await parts.send("T", ["x"]);
+  await consume(parts, "b");
+  const held = parts.popLater(as("b"));
+  await parts.settled();
+  parts.pop.retries.store(
+    { topic: "T", group: "G", queueId: 0, popTimeMs: 1, attempts: 0, isLocal: true },
+    await parts.parts.last("T"),
+  );
+  await until(() => held.response !== undefined);
+  assert.deepEqual(bodiesOf(messagesOf(held.response!)), ["x"]);
+  await parts.pop.pause();
+  assert.deepEqual(membersOf(parts), []);
+  parts.pop.start();
+  await until(() => parts.pop.cursors.isWritable);
+  assert.deepEqual(membersOf(parts), ["b"]);
 });

@@ -2,9 +2,16 @@
 /** How the parts of POP consumption wake waiting requests, stop and forget. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { CursorTable } from "../../../src/broker/pop/cursors/cursor_table.ts";
+import { dueMsOf } from "../../../src/broker/pop/cursors/lease.ts";
 import { reviveTopicOf } from "../../../src/broker/schedule/revive_topic.ts";
+import { memberNameOf } from "../../../src/protocol/broadcast.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
+import { MemoryConnection } from "../../harness/memory_connection.ts";
+import { draft } from "../../harness/store.ts";
+import { copyOf } from "../../store/parts.ts";
+import { cursorWith, lease, QUEUE } from "./cursors/leases.ts";
 import { bodiesOf, messagesOf, PopParts, type PoppedMessage } from "./parts.ts";
 
 const BY_QUEUE = { order: "true", invisibleTime: "1000" };
@@ -140,4 +147,100 @@ test("a receipt may name any revive queue of the settings or of the stored topic
   assert.deepEqual([allowed(), topics.get(reviveTopicOf("DefaultCluster"))!.readQueueNums], [[0, 1], 2]);
   parts.parts.settings = { ...settings, reviveQueueCount: 3 };
   assert.deepEqual(allowed(), [0, 1, 2]);
+});
+
+test("an ack of a lease from before a restart extends the others that its client may be working through", async () => {
+  await using parts = await PopParts.with([..."ab"]);
+  const { pop, parts: { clock } } = parts;
+  const inherited = { untilMs: 0 };
+  const cursor = pop.cursors.open(QUEUE, 0);
+  pop.cursors.lease(cursor, 2, [0, 1].map((offset) => [offset, lease({ inherited, renewalMs: 700 })]));
+  clock.holdUp(900);
+  pop.acknowledge(cursor, 0, cursor.pending.get(0)!);
+  assert.equal(dueMsOf(cursor.pending.get(1)!), 1600);
+});
+
+test("a dead letter is its group's, counts for the original topic, and names the member that has failed", async () => {
+  await using parts = await PopParts.with(["a"]);
+  parts.parts.createTopic("%RETRY%G_T");
+  await parts.send("%RETRY%G_T", ["r"]);
+  let countedFor = "";
+  parts.parts.statistics.onDeadLetter = (topic) => void (countedFor = topic);
+  const letterOf = async (queue: Partial<typeof QUEUE>) => {
+    parts.pop.cursors.lease(parts.pop.cursors.open({ ...QUEUE, ...queue }, 0), 1, [[
+      0,
+      lease({ isLast: true, dueMs: 0 }),
+    ]]);
+    await parts.pass(1);
+    const { properties } = await parts.parts.last("%DLQ%G");
+    return [countedFor, /member \w+|last attempt/.exec(properties)?.[0]];
+  };
+  assert.deepEqual([
+    await letterOf({ topic: "%RETRY%G_T" }),
+    await letterOf({ group: memberNameOf("G", "c") }),
+  ], [["T", "last attempt"], ["T", "member c"]]);
+});
+
+test("a master restores a retry topic that only its log has, and an acting one does not", async () => {
+  for (const role of ["master", "acting"]) {
+    await using parts = await PopParts.with(["a"]);
+    await parts.popNow();
+    parts.parts.store.append(draft("%RETRY%G_T", "r"));
+    await parts.pop.pause();
+    await parts.parts.offsets.flush();
+    const files = copyOf(parts.parts.files);
+    await using next = await PopParts.open({ files, clock: parts.parts.clock }, role === "acting");
+    assert.equal(next.parts.topics.has("%RETRY%G_T"), role !== "acting");
+  }
+});
+
+test("the end of a trial wakes every pop of the group, since only some may take a suspect", async () => {
+  await using parts = await PopParts.with([]);
+  const woken: string[] = [];
+  for (const name of "ab") {
+    parts.pop.hold.hold({
+      ...QUEUE,
+      connection: new MemoryConnection(),
+      filter: undefined,
+      deadlineMs: 9000,
+      wake: () => void woken.push(name),
+    });
+  }
+  parts.pop.lone.isTrial = () => true;
+  parts.pop.onAnswered(cursorWith({}, new CursorTable(), { ...QUEUE, topic: "%RETRY%G_T" }), lease());
+  await parts.settled();
+  assert.deepEqual(woken, ["a", "b"]);
+});
+
+test("a queue that is free again wakes its own requests and those for all queues, and a retry queue those of its topic", async () => {
+  await using parts = await PopParts.with([]);
+  const wokenBy = async (topic: string) => {
+    const woken: number[] = [];
+    for (const hold of [parts.pop.hold, parts.pop.notifications]) {
+      hold.wakeTopic("T");
+      for (const queueId of [-1, 0, 1]) {
+        hold.hold({
+          ...QUEUE,
+          queueId,
+          connection: new MemoryConnection(),
+          filter: undefined,
+          deadlineMs: 9000,
+          wake: () => void woken.push(queueId),
+        });
+      }
+    }
+    parts.pop.wakeAt(topic, "G", 0);
+    await parts.settled();
+    return woken.join();
+  };
+  assert.deepEqual([await wokenBy("T"), await wokenBy("%RETRY%G_T")], ["-1,0,-1,0", "-1,0,1,-1,0,1"]);
+});
+
+test("a group counts as reset in a queue until it pops there", async () => {
+  await using parts = await PopParts.with(["a"]);
+  await parts.popNow();
+  parts.parts.offsets.reset("G", "T", 0, 0);
+  assert.deepEqual([parts.pop.isReset(QUEUE), parts.pop.isReset({ ...QUEUE, group: "H" })], [true, false]);
+  await parts.popNow();
+  assert.equal(parts.pop.isReset(QUEUE), false);
 });

@@ -205,3 +205,38 @@ test("a group that is set to a past time starts there, and one with older offset
     "abc",
   ]);
 });
+
+test("a queue starts at a reset that is pending, and at its first message while that is still in memory", async () => {
+  await using parts = await PopParts.with([..."abc"]);
+  const { store, offsets, topics } = parts.parts;
+  const startOf = (
+    group: string,
+  ) => (parts.pop.starts.start(topics.get("T")!, group), offsets.query(group, "T", 0));
+  assert.equal(startOf("in memory"), 0);
+  store.isHot = () => false;
+  assert.equal(startOf("on disk"), 2);
+  Object.assign(store, { isHot: () => true, minOffset: () => 1 });
+  assert.equal(startOf("expired"), 2);
+  store.minOffset = () => 3;
+  assert.equal(startOf("empty"), 3);
+  offsets.pendingReset = () => 9;
+  assert.equal(startOf("reset beyond the end"), 3);
+  offsets.pendingReset = () => 1;
+  assert.equal(startOf("reset"), 1);
+});
+
+test("an answer that comes while cursors can't be changed is asked for again, and a start that fails is logged", async () => {
+  await using parts = await broker();
+  const { pop: { starts, cursors }, parts: { topics, clock } } = parts;
+  let askedCount = 0;
+  parts.otherStarts = async () => (askedCount++, { timesMs: [] });
+  const asking = starts.start(topics.get("T")!, "G");
+  Object.defineProperty(cursors, "isWritable", { value: false, writable: true });
+  await asking;
+  assert.deepEqual([askedCount, cursors.startMsOf("T", "G")], [1, undefined]);
+  Object.assign(cursors, { isWritable: true, setStart: () => assert.fail("unforeseen") });
+  parts.otherStarts = undefined;
+  const lines = await logged(() => (clock.advance(SECOND), turns(1)));
+  assert.deepEqual([lines.length, starts.timeOf("T", "G")], [1, undefined]);
+  assert.match(lines[0], /G can't start in T, will retry/);
+});

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { Perm } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
+import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { draft } from "../../harness/store.ts";
 import { bodiesOf, messagesOf, PopParts } from "./parts.ts";
 
@@ -112,4 +113,65 @@ test("a missing topic or an unreadable broker refuses each of these requests", a
   assert.deepEqual(await codes("none"), Array(3).fill(ResponseCode.TOPIC_NOT_EXIST));
   parts.parts.settings = { ...parts.parts.settings, brokerPermission: Perm.WRITE };
   assert.deepEqual(await codes("T"), Array(3).fill(ResponseCode.NO_PERMISSION));
+});
+
+test("a peek of a group beyond the end of its queue shows what the store continues at, and an empty one says so", async () => {
+  await using parts = await PopParts.with([..."ab"]);
+  const { store } = parts.parts;
+  const getMessages = store.getMessages.bind(store);
+  for (const status of ["OFFSET_TOO_SMALL", "OFFSET_OVERFLOW_BADLY", "NO_MATCHED_MESSAGE"] as const) {
+    store.getMessages = (topic, queueId, offset, limits) =>
+      offset === 1 ? getMessages(topic, queueId, offset, limits) : {
+        status,
+        records: [],
+        messageCount: 0,
+        byteCount: 0,
+        nextBeginOffset: 1,
+        minOffset: 0,
+        maxOffset: 2,
+      };
+    const response = await parts.ask(RequestCode.PEEK_MESSAGE, parts.popping());
+    assert.deepEqual(
+      [response.code, bodiesOf(messagesOf(response))],
+      status === "NO_MATCHED_MESSAGE" ? [ResponseCode.PULL_NOT_FOUND, []] : [0, ["b"]],
+    );
+  }
+});
+
+test("a notification looks at each tag of a backlog below the limit, and trusts an entry that it can't read", async () => {
+  await using parts = await PopParts.with([], { pairs: ["maxMessageFilterNumForNotification=4"] });
+  for (const TAGS of "abc") await parts.send("T", [TAGS], { TAGS });
+  const found = async () =>
+    (await Promise.all([..."abcx"].map(async (exp) => await hasMessage(parts, { exp }) ? exp : ""))).join("");
+  assert.equal(await found(), "abc");
+  await parts.send("T", ["d"], { TAGS: "d" });
+  assert.equal(await found(), "abcx");
+  parts.parts.offsets.commit("G", "T", 0, 1);
+  assert.equal(await found(), "bc");
+  parts.parts.store.queueEntry = () => undefined;
+  assert.equal(await found(), "abcx");
+});
+
+test("a held notification takes no room of its connection, and wakes only for its own queue", async () => {
+  await using parts = await PopParts.open();
+  parts.parts.createTopic("T", 2);
+  const connection = new MemoryConnection();
+  const held = parts.ask(
+    RequestCode.NOTIFICATION,
+    parts.popping({ header: { pollTime: "9000", queueId: "1" } }),
+    null,
+    connection,
+  );
+  await parts.send("T", ["a"]);
+  assert.deepEqual([
+    connection.releasedCount,
+    connection.responses,
+    parts.pop.notifications.countAt("T", "G", 1),
+  ], [1, [], 1]);
+  await parts.parts.send({ topic: "T", body: "b", header: { queueId: "1" } });
+  assert.deepEqual((await held).fields, { hasMsg: "true", pollingFull: "false" });
+  assert.deepEqual(
+    (await parts.ask(RequestCode.NOTIFICATION, parts.popping({ group: "H", header: { exp: "x" } }))).fields,
+    { hasMsg: "false", pollingFull: "false" },
+  );
 });

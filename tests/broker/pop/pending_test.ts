@@ -9,9 +9,12 @@ import { type Lease, waitingLease } from "../../../src/broker/pop/cursors/lease.
 import { answerAfterDeliveries, deliverWhenStored } from "../../../src/broker/pop/deliver.ts";
 import { exportPending } from "../../../src/broker/pop/export_pending.ts";
 import { listPending } from "../../../src/broker/pop/list_pending.ts";
+import { MAX_PENDING_LISTED } from "../../../src/protocol/bodies/pending_messages.ts";
 import { memberNameOf } from "../../../src/protocol/broadcast.ts";
+import { liteQueueOf } from "../../../src/protocol/lite.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
+import { fields, recordBytes } from "../../store/parts.ts";
 import { cursorWith, lease, QUEUE } from "./cursors/leases.ts";
 
 const MEMBER = memberNameOf("G", "client");
@@ -131,4 +134,56 @@ test("a list counts all pending messages of a topic, its retries and its members
       { topic: "%RETRY%G_T", queueId: 0, offset: 3, attempts: 1 },
     ],
   });
+});
+
+test("a list adds a retry's earlier attempts, finds a lite topic by its parent, and has a limit of its own", async () => {
+  const { table, cursors } = newCursors();
+  const topics = ["%RETRY%G_T", liteQueueOf("T", "a")];
+  cursorWith({ 0: lease() }, table, { ...QUEUE, topic: topics[0] });
+  cursorWith({ ...Array(MAX_PENDING_LISTED).fill(lease()) }, table, { ...QUEUE, topic: topics[1] });
+  const records = [recordBytes(fields("", { reconsumeTimes: 5 }))];
+  const store = { getMessages: () => ({ status: "FOUND", records, messageCount: 1 }) };
+  const options = {
+    clock: new ManualClock(),
+    cursors,
+    store,
+    offsets: { topicsOf: () => topics },
+    members: { counted: () => [] },
+  };
+  const { body } = await listPending(options, {
+    fields: { consumerGroup: "G", topic: "T", maxCount: "1000000" },
+  });
+  const { count, messages } = JSON.parse(Buffer.from(body).toString());
+  assert.deepEqual([count, messages.length, messages[0].attempts, messages[1].attempts], [
+    MAX_PENDING_LISTED + 1,
+    MAX_PENDING_LISTED,
+    6,
+    1,
+  ]);
+});
+
+test("an export leaves out what is acknowledged or reset while it runs, and ends when the disk fills", async () => {
+  const interruptions: [(cursor: Cursor, cursors: { isWritable: boolean }) => unknown, number[]][] = [
+    [(cursor) => cursor.finish(1), [0, 2]],
+    [(cursor) => cursor.drop(), [0]],
+    [(_, cursors) => cursors.isWritable = false, [0]],
+  ];
+  for (const [interrupt, expected] of interruptions) {
+    const { table, cursors } = newCursors();
+    const cursor = cursorWith({ 0: lease(), 1: lease(), 2: lease() }, table);
+    const written: number[] = [];
+    const reviveLog = {
+      appendCheckPoint: ({ startOffset }) => (written.push(startOffset), interrupt(cursor, cursors)),
+    };
+    const exporting = exportPending({
+      clock: new ManualClock(),
+      pop: { cursors, reviveLog },
+      offsets: { flush() {} },
+      settings: () => ({}),
+    });
+    assert.deepEqual([await exporting.then(() => true, () => false), written], [
+      cursors.isWritable,
+      expected,
+    ]);
+  }
 });

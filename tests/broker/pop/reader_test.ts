@@ -4,12 +4,13 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { UnreachableError } from "../../../src/base/unreachable_error.ts";
+import { MAX_DISTANCE } from "../../../src/broker/pop/cursors/selection.ts";
 import { Popped, type PopQuery } from "../../../src/broker/pop/popped.ts";
 import { withOriginalTopic } from "../../../src/broker/pop/record_views.ts";
+import { decodeRecord, measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";
 import type { GetResult } from "../../../src/store/types.ts";
 import { logged } from "../../harness/logged.ts";
 import { draft } from "../../harness/store.ts";
-import { decodeRecord, measureRecord, writeRecord } from "../../../src/protocol/message/record.ts";
 import { bodiesOf, PopParts } from "./parts.ts";
 
 const query: PopQuery = {
@@ -437,4 +438,166 @@ test("a suspect joins no response that has messages, and makes the next pop come
   assert.deepEqual([company.offsets, company.hasMore, company.restCount], [[], true, 1]);
   const { offsets, hasSuspect, isComplete } = world.read(limited);
   assert.deepEqual([offsets, hasSuspect, isComplete], [[0], true, true]);
+});
+
+test("a pop that has passed only expired messages looks further at once, since nothing else would wake it", async () => {
+  for (const order of ["NONE", "QUEUE"] as const) {
+    await using world = await withKeys(["a", "b", "c"]);
+    const { store } = world.broker.parts;
+    const { getMessages } = store;
+    let givenBackCount = 0;
+    const expired = {
+      status: "NO_MATCHED_MESSAGE",
+      nextBeginOffset: 2,
+      minOffset: 0,
+      maxOffset: 3,
+      records: [],
+      messageCount: 0,
+      byteCount: 0,
+      giveBack: () => void givenBackCount++,
+    };
+    store.getMessages = (topic, queueId, offset, limits) =>
+      offset === 0 ? expired as GetResult : getMessages(topic, queueId, offset, limits);
+    const { offsets, hasMore, isLookingAhead } = world.read({ order });
+    assert.deepEqual(
+      [offsets, hasMore, isLookingAhead, givenBackCount],
+      order === "NONE" ? [[], true, true, 0] : [[2], false, false, 1],
+    );
+  }
+});
+
+test("a look past a busy key ends after a megabyte, and only its large reads count as bulk", async () => {
+  await using world = await withKeys(Array(20).fill("a"));
+  const { store } = world.broker.parts;
+  const { getMessages } = store;
+  const one = { ...BY_KEY, maxCount: 1 };
+  world.read(one);
+  const bulks: unknown[] = [];
+  store.getMessages = (topic, queueId, offset, limits) => {
+    bulks.push(limits.isBulk);
+    return { ...getMessages(topic, queueId, offset, limits) as GetResult, byteCount: 1 << 18 };
+  };
+  assert.deepEqual([world.read(one).isLookingAhead, bulks], [true, [false, false, true, true]]);
+});
+
+test("a queue whose group has looked far enough is not read, and counts as having only busy keys", async () => {
+  await using world = await withKeys(Array(300).fill("a"));
+  const { parts } = world.broker;
+  parts.settings = { ...parts.settings, maxWaitingMessages: 0 };
+  const one = { ...BY_KEY, maxCount: 1 };
+  for (const _ of [1, 2]) world.read(one);
+  world.reads.length = 0;
+  assert.deepEqual([world.pending().length, world.read(one).sawBusy, world.reads, world.hasOnlyBusyKeys()], [
+    257,
+    true,
+    [],
+    true,
+  ]);
+  parts.settings = { ...parts.settings, maxWaitingMessages: 1e6 };
+  assert.equal(world.hasOnlyBusyKeys(), false);
+});
+
+test("a pending message that a read passes over is finished, and the next of its key follows in the same pop", async () => {
+  await using world = await withKeys(["a1", "a2", "a3"]);
+  const { store, clock } = world.broker.parts;
+  world.read({ order: "QUEUE", maxCount: 2 });
+  clock.holdUp(60_000);
+  const { getMessages } = store;
+  store.getMessages = (topic, queueId, offset, limits) =>
+    offset === 0
+      ? getMessages(topic, queueId, 1, { ...limits, maxCount: limits.maxCount - 1 })
+      : getMessages(topic, queueId, offset, limits);
+  const { offsets, attempts, queues, restCount } = world.read({ order: "QUEUE" });
+  assert.deepEqual([offsets, attempts, queues[0].startOffset, restCount, world.pending()], [[1], [1], 1, 1, [
+    1,
+  ]]);
+});
+
+test("a pop asks only for the messages that its response still has room for", async () => {
+  for (const order of ["NONE", "QUEUE"] as const) {
+    await using world = await withKeys([..."abcde"]);
+    world.read({ order, maxCount: 3 }, Object.assign(new Popped(), { messageCount: 1 }));
+    world.broker.parts.clock.holdUp(60_000);
+    world.read({ order, maxCount: 3 });
+    assert.deepEqual(world.reads, order === "NONE" ? [[0, 2], [2, 3]] : [[0, 2], [0, 2], [2, 1]]);
+  }
+});
+
+test("a batch ack can name a message that lies far behind where its read began", async () => {
+  await using world = await withKeys(["a"]);
+  const { store, offsets } = world.broker.parts;
+  const startOf = (offset: number) => {
+    offsets.commit("G", "T", 0, 1);
+    const records = [recordOf(offset)];
+    store.getMessages = () => ({
+      status: "FOUND",
+      records,
+      messageCount: 1,
+      byteCount: 1,
+      nextBeginOffset: offset + 1,
+      minOffset: 0,
+      maxOffset: 0,
+    });
+    return world.read().queues[0].startOffset;
+  };
+  assert.deepEqual([1 + MAX_DISTANCE, 2 + MAX_DISTANCE].map(startOf), [1, 2 + MAX_DISTANCE]);
+});
+
+test("a queue that is missing leaves the group's offset alone, and one that is shorter is read again from its own", async () => {
+  for (const order of ["NONE", "QUEUE"] as const) {
+    await using world = await withKeys(["a"]);
+    const { store, offsets } = world.broker.parts;
+    offsets.commit("G", "T", 0, 9);
+    const after = (status: GetResult["status"], records: Uint8Array[]) => {
+      store.getMessages = () => ({
+        status,
+        records,
+        messageCount: records.length,
+        byteCount: 0,
+        nextBeginOffset: 4 * records.length,
+        minOffset: 0,
+        maxOffset: 4,
+      });
+      const { messageCount, hasMore } = world.read({ order });
+      return [messageCount, hasMore, offsets.query("G", "T", 0)];
+    };
+    assert.deepEqual([after("NO_MATCHED_LOGIC_QUEUE", []), after("FOUND", [recordOf(3)])], [[0, false, 9], [
+      0,
+      true,
+      3,
+    ]]);
+  }
+});
+
+test("a suspect that a consumer may not take yet is noted, so that its pop is woken later", async () => {
+  await using world = await withKeys(["a"]);
+  const { pop: { lone }, parts: { clock } } = world.broker;
+  const limited = { ...BY_KEY, maxAttempts: 2 };
+  let leftCount = 0;
+  lone.onLeft = () => void leftCount++;
+  world.read(limited);
+  clock.holdUp(60_000);
+  lone.takesSuspect = () => false;
+  assert.deepEqual([world.read(limited).hasMore, leftCount], [false, 1]);
+  await world.send(["a2"]);
+  assert.deepEqual([world.read(limited).offsets, leftCount], [[], 2]);
+});
+
+test("a pop by key keeps the acks that came early, and only a pop of the whole queue that has room undoes them", async () => {
+  for (
+    const [order, messageCount, pending] of [["KEY", 0, [0]], ["QUEUE", 32, [0]], ["QUEUE", 0, [
+      0,
+      1,
+    ]]] as const
+  ) {
+    await using world = await withKeys(["a", "b"]);
+    const { broker } = world;
+    await broker.ack((await broker.popNow({ header: { order: "true" } }))[1]);
+    world.read({ order: "QUEUE" });
+    assert.deepEqual(world.pending(), [0], "not while a lease runs");
+    broker.parts.clock.holdUp(60_000);
+    world.read({ order, invisibleMs: 0 }, Object.assign(new Popped(), { messageCount }));
+    if (order === "KEY") world.read({ order: "QUEUE" });
+    assert.deepEqual(world.pending(), pending);
+  }
 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { originOf } from "../../../src/broker/pop/origin.ts";
 import type { Failure } from "../../../src/broker/pop/retries.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
-import { Property } from "../../../src/protocol/message/properties.ts";
+import { encodeProperties, Property } from "../../../src/protocol/message/properties.ts";
 import { StoreRefusedError } from "../../../src/store/types.ts";
 import { propertiesOf } from "../../harness/requests.ts";
 import { draft } from "../../harness/store.ts";
@@ -176,4 +176,50 @@ test("a pulling namesake owns its retries while it exists or has an offset", asy
   for (const own of [{}, { ...pulled, "1ST_POP_TIME": "1" }, { ORIGIN_GROUP: "G" }, { ORIGIN_GROUP: "H" }]) {
     assert.equal(isForeign(own), false);
   }
+});
+
+test("a retry is wanted while its original topic and its group exist, or the group can be created", async () => {
+  await using parts = await PopParts.with([]);
+  const { pop: { retries }, parts: { groups, settings } } = parts;
+  assert.deepEqual(["T", "%RETRY%G_T", "U"].map((topic) => retries.isWanted(topic, "G")), [
+    true,
+    true,
+    false,
+  ]);
+  groups.delete("G");
+  const wantedIf = (popSkipsDeletedGroups: boolean) => {
+    parts.parts.settings = { ...settings, popSkipsDeletedGroups };
+    return retries.isWanted("T", "G");
+  };
+  assert.deepEqual([wantedIf(true), wantedIf(false)], [false, true]);
+  groups.find = () => undefined;
+  assert.equal(retries.isWanted("T", "G"), false);
+});
+
+test("a retry without room for its marks is stored without them, and names no other group", async () => {
+  await using parts = await PopParts.with(["a"]);
+  const record = await parts.parts.last("T");
+  for (const ORIGIN_GROUP of [undefined, "H"]) {
+    const own = { filler: "x".repeat(32_740) };
+    const properties = encodeProperties(Object.entries({ ...own, ...ORIGIN_GROUP && { ORIGIN_GROUP } }));
+    parts.pop.retries.store(FAILURE, { ...record, properties });
+    const copy = await parts.parts.last("%RETRY%G_T");
+    assert.deepEqual([propertiesOf(copy), copy.reconsumeTimes], [own, 1]);
+  }
+});
+
+test("a retry topic keeps the queues that it has, and gets none that is empty", async () => {
+  await using parts = await PopParts.with([]);
+  const { store, topics, offsets } = parts.parts;
+  parts.parts.createTopic("%RETRY%G+T", 2);
+  store.append(draft("%RETRY%G+T", "a", { queueId: 1 }));
+  await parts.settled();
+  const [before, queueIdsOf] = [topics.get("%RETRY%G+T"), store.queueIdsOf.bind(store)];
+  store.queueIdsOf = (topic) => [...queueIdsOf(topic), 5];
+  parts.pop.retries.restoreTopics("T", "G");
+  assert.deepEqual([topics.get("%RETRY%G+T") === before, topics.has("%RETRY%G_T"), offsets.groups()], [
+    true,
+    false,
+    [],
+  ]);
 });

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { clearInterval, setInterval } from "node:timers";
 import { test } from "node:test";
+import { clearInterval, setInterval } from "node:timers";
 import { Checkpoint } from "../../../src/store/checkpoint/checkpoint.ts";
-import type { ConsumeQueue } from "../../../src/store/queues/consume_queue.ts";
 import {
   DerivedFlusher,
   type DerivedFlusherOptions,
   MAX_FAILED_ROUNDS,
 } from "../../../src/store/checkpoint/derived_flusher.ts";
+import { DurableMarkFile, readDurableMarks } from "../../../src/store/checkpoint/durable_mark.ts";
 import { Dispatcher } from "../../../src/store/dispatch/dispatcher.ts";
 import { LogFlusher } from "../../../src/store/log/log_flusher.ts";
-import { DurableMarkFile, readDurableMarks } from "../../../src/store/checkpoint/durable_mark.ts";
+import type { ConsumeQueue } from "../../../src/store/queues/consume_queue.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
@@ -438,4 +438,70 @@ test("a checkpoint needs a message but no mark, and a mark needs known totals an
     undefined,
     0,
   ]);
+});
+
+test("slow writes take at most 15 % of the time, but a thorough round and the retry of a failed one never wait", async () => {
+  const cases = [[13, false, false], [14, false, true], [2, true, true]] as const;
+  for (const [passedMs, isThorough, isWritten] of cases) {
+    const { clock, derived, queues, dirty } = withQueues(1, { write: () => clock.holdUp(2) });
+    clock.holdUp(100);
+    await derived.flush();
+    clock.holdUp(passedMs - 2);
+    dirty.add(queues[0]);
+    await derived.flush(isThorough);
+    assert.equal(dirty.size === 0, isWritten, `${passedMs} ms`);
+  }
+  const { clock, derived } = withQueues(1, { write: () => (clock.holdUp(2), assert.fail("EIO")) });
+  for (const _ of [1, 2]) await assert.rejects(derived.flush(), /EIO/);
+});
+
+test("a queue whose file can't be made counts as failed, and while closing none is made ahead", async () => {
+  const entries = { lacksFile: true, makeFile: () => Promise.reject(errorOf("ENOSPC")) };
+  const { derived, counts } = withQueues(1, entries);
+  await assert.rejects(derived.flush(), { code: "ENOSPC" });
+  derived.onClosing();
+  await derived.flush();
+  assert.deepEqual([counts.write, derived.failedRounds], [1, 0]);
+});
+
+test("during a long sync queues are written each second, whether or not that fails, and not once it has ended", async () => {
+  const disk = Promise.withResolvers<void>();
+  let writeCount = 0;
+  const { clock, derived, queues, dirty } = withQueues(1, {
+    sync: () => disk.promise,
+    write: () => assert.notEqual(++writeCount, 2, "EIO"),
+  });
+  const round = derived.flush(true);
+  const countAfter = async (ms: number) => {
+    await until(() => clock.timerCount === 1);
+    dirty.add(queues[0]);
+    clock.advance(ms);
+    await turns(2);
+    return writeCount;
+  };
+  assert.deepEqual(
+    [await countAfter(999), await countAfter(1), await countAfter(1000), await countAfter(1)],
+    [1, 2, 3, 3],
+  );
+  disk.resolve();
+  await round;
+  assert.deepEqual([writeCount, clock.timerCount, derived.durableOffset], [3, 0, 100]);
+});
+
+test("the totals are taken only for a mark, and marks that could not be erased are tried again each round", async () => {
+  const { derived, files, marks, dispatcher } = withQueues(1);
+  await derived.flush(true);
+  files.fail({ operation: "write", code: "EIO", path: /settled/ });
+  await logged(() => derived.forget([]));
+  dispatcher.lastRecordOffset = 9;
+  await derived.flush();
+  assert.deepEqual(marks().map(({ lastRecordOffset }) => lastRecordOffset), [9]);
+  await withQueues(1, {}, { totals: () => assert.fail("this costs a walk over all queues") }).derived.flush();
+});
+
+test("a flusher begins where the store was durable, and waits its interval from then on", async () => {
+  const { clock, derived } = withQueues(1, {}, { settledOffset: 40 });
+  clock.holdUp(4999);
+  await derived.flush();
+  assert.deepEqual([derived.durableOffset, derived.needsRoom, derived.isStuck], [40, false, false]);
 });

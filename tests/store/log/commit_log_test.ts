@@ -298,3 +298,127 @@ test("a record of a batch joins the one before only if it fits its buffer, and i
     }
   }
 });
+
+test("a read fills only its part of the target, from memory and from the file alike", async () => {
+  const files = new MemoryFiles();
+  const { log: written } = commitLog(files, KIB);
+  for (const seed of [1, 2]) appendBytes(written, 400, seed);
+  written.write();
+  const expected = Buffer.concat([
+    Buffer.alloc(5),
+    files.read(written.fileOf(0)).subarray(500, 600),
+    Buffer.alloc(95),
+  ]);
+  const reopened = commitLog(files, KIB, 800);
+  reopened.segments.readCached = (target, offset) => reopened.segments.read(target, offset);
+  for (
+    const [log, ways] of [[written, ["copy", "readRaw"]], [reopened.log, [
+      "copy",
+      "readRaw",
+      "copyAsync",
+      "readRawAsync",
+      "copyCached",
+    ]]] as const
+  ) {
+    for (const way of ways) {
+      const target = Buffer.alloc(200);
+      assert.deepEqual([await log[way](target, 5, 500, 100), target], [
+        way.startsWith("copy") || 100,
+        expected,
+      ], way);
+      assert.equal(await log[way](target, 5, 701, 100), way.startsWith("copy") ? false : 99, way);
+    }
+  }
+  reopened.segments.read = () => 99;
+  reopened.segments.readAsync = async () => 99;
+  for (const way of ["copy", "copyAsync", "copyCached"] as const) {
+    assert.equal(await reopened.log[way](Buffer.alloc(200), 0, 0, 100), false, way);
+  }
+});
+
+test("a read from memory ends with its buffer, and none reaches into a blank", () => {
+  const { log } = commitLog(new MemoryFiles(), 4 * MIB);
+  for (const bytes of [MIB - 10, 100, 3 * MIB + 100]) appendBytes(log, bytes);
+  log.write();
+  const target = Buffer.alloc(200);
+  assert.deepEqual([
+    log.readRaw(target, 0, MIB - 30, 200),
+    log.copy(target, 0, MIB - 30, 20),
+    log.copy(target, 0, MIB - 30, 21),
+  ], [20, true, false]);
+  assert.deepEqual([MIB + 97, MIB + 98].map((offset) => log.isInTail(offset)), [true, false]);
+});
+
+test("a write takes each byte once, with one call for each buffer", () => {
+  const { log, segments } = commitLog(new MemoryFiles(), 4 * MIB);
+  const writes: number[][] = [];
+  segments.write = (bytes, offset) => void writes.push([offset, bytes.length]);
+  for (const sizes of [[100, MIB - 100], [], [100, 100], [100]]) {
+    for (const bytes of sizes) appendBytes(log, bytes);
+    log.write();
+  }
+  assert.deepEqual(writes, [[0, MIB], [MIB, 200], [MIB + 200, 100]]);
+});
+
+test("copied records go on in a new file after a full one, and never share a buffer with the file before", () => {
+  const { log, segments } = commitLog(new MemoryFiles(), KIB);
+  for (const [from, to] of [[1, 1001], [0, 24], [0, 100]]) {
+    log.appendRaw(Buffer.alloc(KIB).fill(1, 0, 10), from, to);
+  }
+  log.write();
+  assert.deepEqual([
+    segments.fileCount,
+    log.memoryAt(0)!.endOffset,
+    log.memoryAt(KIB)!.startOffset,
+    log.writtenOffset,
+  ], [2, KIB, KIB, KIB + 100]);
+});
+
+test("a failed write at the start of a file leaves no file to sync, and a blank that was not written is taken back", async () => {
+  const { log, segments } = commitLog(new MemoryFiles(), KIB);
+  appendBytes(log, 900);
+  log.write();
+  appendBytes(log, 900);
+  log.dropUnwritten();
+  assert.deepEqual([log.appendedOffset, log.isInTail(900), segments.fileCount, appendBytes(log, 100)], [
+    900,
+    false,
+    1,
+    900,
+  ]);
+  log.appendRaw(Buffer.alloc(24), 0, 24, true);
+  log.write();
+  appendBytes(log, 100);
+  log.dropUnwritten();
+  segments.sync = () => assert.fail("the file is gone");
+  await log.syncCut();
+});
+
+test("the oldest file has its age, can be found missing, and is not offered while its disk is away", async () => {
+  const files = new MemoryFiles({ nowMs: () => 77 });
+  const { log } = commitLog(files, KIB);
+  for (const _ of [1, 2]) appendBytes(log, 900);
+  log.write();
+  log.markFlushed(KIB + 1);
+  assert.deepEqual([log.oldestFile(), log.lacksOldestFile], [{
+    modifiedMs: 77,
+    startOffset: 0,
+    endOffset: KIB,
+  }, false]);
+  files.remove(log.fileOf(0));
+  assert.equal(log.lacksOldestFile, true);
+  files.remove(log.fileOf(KIB));
+  assert.equal(log.oldestFile(), undefined);
+  files.fail({ operation: "syncDirectory", code: "EIO" });
+  await assert.rejects(log.syncDeletions(), { code: "EIO" });
+});
+
+test("a busy log reuses the buffers that leave its tail, but not one that was made for a large record", () => {
+  const { log } = commitLog(new MemoryFiles(), 64 * MIB);
+  const buffers = Array.from({ length: 14 }, (_, at) => {
+    log.appendRaw(Buffer.allocUnsafe(MIB + 1), 0, at === 0 ? MIB + 1 : MIB);
+    log.write();
+    return log.memoryAt(log.writtenOffset - 1)!.buffer;
+  });
+  assert.deepEqual([new Set(buffers).size, buffers.lastIndexOf(buffers[0])], [10, 0]);
+});

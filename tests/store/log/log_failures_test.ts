@@ -98,3 +98,23 @@ test("every listener hears of a failed sync, even if its note can't be written",
     /^flushing the CommitLog failed.*EIO\n.*reboot the machine.*\na listener for lost messages failed/,
   );
 });
+
+test("a failure counts for a minute from its own time, and another kind is logged only once appends are tried again", async () => {
+  const { failures, clock, refusal } = newFailures();
+  clock.advance(100_000);
+  const lines = await logged(() => {
+    for (const code of ["ENOSPC", "EMFILE"]) failures.onWriteFailed(errorOf(code));
+    clock.advance(1000);
+    failures.onWriteFailed(errorOf("ENOSPC"));
+  });
+  assert.deepEqual([lines.length, failures.lastFailure], [2, lines[1]]);
+  failures.onSyncFailed(errorOf("EIO"));
+  clock.advance(1000);
+  assert.deepEqual([refusal.now?.reason, refusal.isFinal], ["SYNC_FAILED", true]);
+});
+
+test("a failure that only a restart mends leaves no timer", () => {
+  const { failures, clock } = newFailures();
+  failures.onWriteFailed(errorOf("EIO"));
+  assert.equal(clock.timerCount, 0);
+});

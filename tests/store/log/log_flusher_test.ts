@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { setImmediate } from "node:timers";
 import { test } from "node:test";
+import { setImmediate } from "node:timers";
 import { LogFlusher } from "../../../src/store/log/log_flusher.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
-import { append, bodyOf, commitLog } from "../parts.ts";
+import { append, bodyOf, commitLog, OVERHEAD_BYTES } from "../parts.ts";
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 
@@ -204,4 +204,66 @@ test("a sync that lacks a descriptor is tried again each second, unless the stor
   write();
   files.fail({ operation: "sync", code: "EMFILE" });
   await assert.rejects(flusher.stop(), /a flush of the CommitLog had failed/);
+});
+
+test("ASYNC flush takes exactly its pages at once, and less only ten seconds after the last thorough flush", async () => {
+  const { clock, log, write, flushed } = newFlusher("ASYNC");
+  const isFlushedAfter = async (ms: number, bytes?: number) => {
+    if (bytes !== undefined) write(bytes - OVERHEAD_BYTES);
+    clock.advance(ms);
+    await turns();
+    return log.flushedOffset === log.writtenOffset;
+  };
+  assert.deepEqual([await isFlushedAfter(20_000), flushed], [true, []], "nothing is synced in vain");
+  assert.equal(await isFlushedAfter(500, 100), true);
+  assert.deepEqual([await isFlushedAfter(500, 4 * 4096), await isFlushedAfter(500, 4 * 4096 - 1)], [
+    true,
+    false,
+  ]);
+  assert.deepEqual([await isFlushedAfter(8500), await isFlushedAfter(500)], [false, true]);
+});
+
+test("a wait for what is flushed already needs no sync, and one during an earlier sync needs another", async () => {
+  const { flusher, log, flushed, write } = newFlusher("ASYNC");
+  await flusher.flushed();
+  const first = write();
+  flusher.request();
+  write();
+  await flusher.flushed();
+  assert.deepEqual(flushed, [first, log.writtenOffset]);
+});
+
+test("a flusher that has given up begins no sync, neither a requested one nor the retry of one", async () => {
+  const { files, clock, log, flusher, failures, write } = newFlusher("ASYNC");
+  write();
+  files.fail({ operation: "sync", code: "EMFILE" });
+  await logged(async () => {
+    flusher.request();
+    await turns();
+  });
+  flusher.giveUp();
+  const { changeCount } = files;
+  flusher.request();
+  clock.advance(1000);
+  await turns();
+  flusher.request();
+  await turns();
+  assert.deepEqual([files.changeCount, log.flushedOffset, failures, flusher.syncingMs], [
+    changeCount,
+    0,
+    [],
+    0,
+  ]);
+});
+
+test("a stop waits for a running sync, and makes the truncation after a failed write durable", async () => {
+  const { log, flusher, write } = newFlusher("ASYNC");
+  write();
+  await flusher.flushed();
+  const steps: string[] = [];
+  log.sync = () => turns().then(() => void steps.push("synced"));
+  log.syncCut = async () => void steps.push("cut synced");
+  flusher.request();
+  await flusher.stop();
+  assert.deepEqual(steps, ["synced", "cut synced"]);
 });

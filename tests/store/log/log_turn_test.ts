@@ -2,10 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogTurn } from "../../../src/store/log/log_turn.ts";
+import { logged } from "../../harness/logged.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
-import { append, commitLog } from "../parts.ts";
+import { turns } from "../../harness/until.ts";
+import { append, commitLog, OVERHEAD_BYTES } from "../parts.ts";
 
-function newTurn(flushMode: "SYNC" | "ASYNC", fileBytes = 4096) {
+function newTurn(flushMode: "SYNC" | "ASYNC", fileBytes = 4096, awaitsConfirmation = false) {
   const files = new MemoryFiles();
   const { log } = commitLog(files, fileBytes);
   const seen = { shownUpTo: -1, flushRequests: 0, failures: [] as unknown[], steps: [] as string[] };
@@ -19,6 +21,7 @@ function newTurn(flushMode: "SYNC" | "ASYNC", fileBytes = 4096) {
     },
     flusher: { request: () => seen.flushRequests++ },
     flushMode,
+    awaitsConfirmation,
     describe: () => seen.steps.push("described"),
     onWriteFailed: (error) => seen.failures.push(error),
   });
@@ -126,4 +129,51 @@ test("a failing listener does not affect other listeners", () => {
   append(log, "a");
   turn.end();
   assert.deepEqual(told, ["written", "watermark"]);
+});
+
+test("in a controlled set consumers are shown only what is confirmed, which never moves back, and a stop shows the rest", () => {
+  const { log, turn, seen } = newTurn("ASYNC", 4096, true);
+  append(log, "a".repeat(8));
+  turn.end();
+  assert.deepEqual([seen.shownUpTo, turn.confirmedOffset], [0, 0]);
+  seen.steps.length = 0;
+  const shown = [50, 50, 40].map((offset) => (turn.confirm(offset), seen.shownUpTo));
+  assert.deepEqual([shown, seen.steps, turn.confirmedOffset], [[50, 50, 50], ["dispatched"], 50]);
+  turn.dispatchAll();
+  assert.equal(seen.shownUpTo, 100);
+  turn.confirm(500);
+  assert.equal(seen.shownUpTo, 100, "nothing beyond the written log");
+});
+
+test("a turn that has written nothing asks for no flush, and an ASYNC flush dispatches nothing", () => {
+  const sync = newTurn("SYNC");
+  sync.turn.end();
+  const { turn, seen } = newTurn("ASYNC");
+  turn.onFlushed();
+  assert.deepEqual([sync.seen.flushRequests, seen.steps], [0, []]);
+});
+
+test("an early write needs 64 KiB that are unwritten, and one that fails tells replication nothing", () => {
+  const { files, log, turn, seen } = newTurn("ASYNC", 1 << 20);
+  turn.onWritten(() => seen.steps.push("written"));
+  const writtenAfter = (
+    bytes: number,
+  ) => (append(log, "b".repeat(bytes - OVERHEAD_BYTES)), turn.writeEarly(), log.writtenOffset);
+  assert.deepEqual([65_536, 65_535].map(writtenAfter), [65_536, 65_536]);
+  files.fail({ operation: "write", code: "ENOSPC" });
+  assert.deepEqual([writtenAfter(100), seen.steps], [65_536, ["written"]]);
+});
+
+test("each turn with appends ends once, and a listener that fails is logged", async () => {
+  const { log, turn } = newTurn("ASYNC");
+  turn.onWritten(() => assert.fail("a bug"));
+  const lines = await logged(async () => {
+    for (const _ of [1, 2]) {
+      for (const body of "ab") append(log, body);
+      turn.schedule();
+      turn.schedule();
+      await turns(2);
+    }
+  });
+  assert.deepEqual([lines.length, log.writtenOffset], [2, log.appendedOffset]);
 });

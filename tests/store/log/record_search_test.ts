@@ -5,7 +5,13 @@ import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { SysFlag } from "../../../src/protocol/message/sys_flag.ts";
 import { linkOf } from "../../../src/store/log/log_link.ts";
-import { scanLog, scanPastDamage } from "../../../src/store/log/log_scan.ts";
+import {
+  MAGIC_PREFIX,
+  nextValidRecord,
+  recordAt,
+  scanLog,
+  scanPastDamage,
+} from "../../../src/store/log/log_scan.ts";
 import { recordBefore } from "../../../src/store/log/record_before.ts";
 import { plausibleLength } from "../../../src/store/log/record_head.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
@@ -129,4 +135,81 @@ test("every way to read gives only written bytes of one file that the log still 
   await assert.rejects(log.deleteOldestFile(), /never deleted/);
   assert.throws(() => log.startAt(4096), /not empty/);
   assert.throws(() => commitLog(new MemoryFiles(), 1024).log.startAt(5), /no file of the log starts at 5/);
+});
+
+test("a record at an offset counts only whole, with its body intact, and may fill its file", () => {
+  const { files, segments } = logOf(1024, [100, 100]);
+  const full = recordBytes(fields(bodyOf(1024 - OVERHEAD_BYTES)));
+  files.damage(FIRST_FILE, 190, Uint8Array.of(0));
+  assert.deepEqual([0, 1, 100, 5000].map((offset) => recordAt(segments, offset)?.totalBytes), [
+    100,
+    undefined,
+    undefined,
+    undefined,
+  ]);
+  files.damage(FIRST_FILE, 0, full);
+  assert.equal(recordAt(segments, 0)?.totalBytes, 1024);
+  files.damage(
+    FIRST_FILE,
+    1,
+    recordBytes(fields(bodyOf(1024 - OVERHEAD_BYTES)), { physicalOffset: 1 }).subarray(0, 1023),
+  );
+  assert.equal(recordAt(segments, 1), undefined);
+});
+
+test("a head shorter than any record is not plausible, and each kind of host moves the body's length", () => {
+  const shortest = recordBytes(fields("", { topic: "" }));
+  assert.equal(plausibleLength(shortest, 0), 91);
+  shortest.writeInt32BE(90, 0);
+  assert.equal(plausibleLength(shortest, 0), undefined);
+  const { bornHost, storeHost } = V6_HOSTS;
+  for (
+    const given of [{ bornHost, sysFlag: SysFlag.BORN_HOST_V6 }, {
+      storeHost,
+      sysFlag: SysFlag.STORE_HOST_V6,
+    }, { topic: "t".repeat(200) }]
+  ) {
+    const record = recordBytes(fields("body", given));
+    assert.equal(plausibleLength(record, 0), record.length);
+  }
+});
+
+test("the search for the record before an offset passes imitations and damage, and ends at the first file", async () => {
+  const { files, log, segments } = logOf(1024, [900, 300, 300, 300]);
+  const before = (offset: number) => recordBefore(segments, offset)?.physicalOffset;
+  files.damage(log.fileOf(1024), 300, Buffer.alloc(600, MAGIC_PREFIX));
+  assert.equal(before(2000), 1024);
+  files.damage(log.fileOf(1024), 0, MAGIC_PREFIX);
+  assert.equal(before(2000), 0);
+  await log.deleteOldestFile();
+  assert.equal(before(2000), undefined);
+});
+
+test("a scan of a file that ends early stops there, and one reports its progress for each read", () => {
+  const { files, log, segments } = logOf(1024, [900, 100, 500, 300]);
+  files.open(log.fileOf(1024)).truncate(700);
+  const offsets: number[] = [];
+  const end = scanLog(segments, {
+    startOffset: 0,
+    checkBodyCrc: true,
+    onProgress: (offset) => offsets.push(offset),
+  }, () => {});
+  assert.deepEqual([end.reason, end.endOffset, offsets, nextValidRecord(segments, 1024)], [
+    "TRUNCATED",
+    1524,
+    [0, 1024],
+    undefined,
+  ]);
+});
+
+test("a scan past damage reports no range that lies at or beyond its end", () => {
+  const { segments } = logOf(1024, [900, 900, 900]);
+  const events: unknown[] = [];
+  scanPastDamage(
+    segments,
+    { startOffset: 0, endOffset: 1024, checkBodyCrc: true },
+    (frame) => events.push(frame.physicalOffset),
+    (...range) => events.push(range),
+  );
+  assert.deepEqual(events, [0]);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Refusal } from "../../../src/store/log/refusal.ts";
-import { StoreRefusedError } from "../../../src/store/types.ts";
+import { type RefusalReason, StoreRefusedError } from "../../../src/store/types.ts";
 
 test("appends are rejected only while a reason exists", () => {
   const refusal = new Refusal();
@@ -60,4 +60,24 @@ test("clearing one source's reason keeps the other reasons", () => {
   assert.deepEqual(refusal.now, { reason: "DISK_FULL", message: "95 % are used" });
   refusal.accept("DISK_FULL");
   refusal.check();
+});
+
+test("a source's reason gives way only to a graver one, and among equals the first is told", () => {
+  const refusal = new Refusal();
+  const messageAfter = (
+    reason: RefusalReason,
+    message: string,
+    by = "writes",
+  ) => (refusal.refuse(reason, message, false, by), refusal.now!.message);
+  assert.deepEqual(
+    [
+      messageAfter("DISK_FULL", "a"),
+      messageAfter("DISK_FULL", "b"),
+      messageAfter("DISK_FULL", "c", "other"),
+      messageAfter("WRITE_FAILED", "d"),
+      messageAfter("DISK_FULL", "e"),
+    ],
+    ["a", "a", "a", "d", "d"],
+  );
+  assert.equal(refusal.isFinal, false);
 });

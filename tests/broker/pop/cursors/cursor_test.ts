@@ -15,7 +15,11 @@ import {
 } from "../../../../src/broker/pop/cursors/lease.ts";
 import { exceptionFor, isRowExcepted, UnflushedResets } from "../../../../src/broker/pop/cursors/moves.ts";
 import { PendingOffsetCommits } from "../../../../src/broker/pop/cursors/pending_offset_commits.ts";
-import { hasLookedFarEnough, holdsTooMany } from "../../../../src/broker/pop/pending_limits.ts";
+import {
+  hasLookedFarEnough,
+  holdsTooMany,
+  lookAheadRoom,
+} from "../../../../src/broker/pop/pending_limits.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { cursorWith, lease, QUEUE } from "./leases.ts";
 
@@ -263,4 +267,12 @@ test("a group looks past busy keys until it holds twice what is free, and always
   assert.deepEqual([356 + 128, 356 + 127].map(stops), [false, true]);
   cursor.finish(0);
   assert.equal(stops(0), false);
+});
+
+test("a look past busy keys may take what keeps the group within its share, and 100,000 in one queue", () => {
+  const table = new CursorTable();
+  holding(300, waitingLease(1), table, { ...QUEUE, queueId: 1 });
+  const cursor = holding(10, waitingLease(1), table);
+  const roomAt = (maxWaitingMessages: number) => lookAheadRoom(cursor, { ...NO_LIMITS, maxWaitingMessages });
+  assert.deepEqual([0, 310 + 1655, Infinity].map(roomAt), [246, 1001, 99_991]);
 });

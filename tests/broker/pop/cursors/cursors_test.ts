@@ -6,11 +6,14 @@ import type { Outcome } from "../../../../src/broker/durability/durability.ts";
 import { NO_OFFSET } from "../../../../src/broker/offsets/offset_table.ts";
 import { Cursors } from "../../../../src/broker/pop/cursors/cursors.ts";
 import { type Leased, waitingLease } from "../../../../src/broker/pop/cursors/lease.ts";
+import { memberNameOf } from "../../../../src/protocol/broadcast.ts";
 import { DELIVERY_TOPIC } from "../../../../src/protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import { ResponseError } from "../../../../src/protocol/response_error.ts";
 import { hostAddress } from "../../../../src/remoting/host_address.ts";
 import { BrokerParts, type BrokerPartsOptions } from "../../../harness/broker_parts.ts";
 import { logged } from "../../../harness/logged.ts";
+import { draft } from "../../../harness/store.ts";
 import { turns, until } from "../../../harness/until.ts";
 import { lease, QUEUE } from "./leases.ts";
 
@@ -393,4 +396,143 @@ test("a snapshot keeps starts, and drops a cursor only after ten idle minutes wi
   }, { pairs });
   await using world = await started(left);
   assert.deepEqual([groupsOf(world), world.cursors.startMsOf("T", "idle")], [["busy", "holding"], 77]);
+});
+
+test("a message stays in its queue for its retry if it is ordered, a member's or compacted", async () => {
+  await using world = await started();
+  world.store.compacted.has = (topic) => topic === "compacted";
+  const staysFor = (queue: object, isOrdered = false) =>
+    world.cursors.retriesInPlace({ ...QUEUE, ...queue }, isOrdered);
+  assert.deepEqual([
+    staysFor({}),
+    staysFor({}, true),
+    staysFor({ group: memberNameOf("G", "c") }),
+    staysFor({ topic: "compacted" }),
+  ], [false, true, true, true]);
+});
+
+test("progress counts the leases that run, and a group without a cursor is at its offset", async () => {
+  await using world = await started();
+  const { cursors, offsets, clock } = world;
+  const cursor = world.hold([1, 2]);
+  cursors.change(cursor, 2, lease({ dueMs: 2000 }));
+  clock.holdUp(1000);
+  offsets.commit("pulling", "T", 0, 3);
+  assert.deepEqual(cursors.progressOf("T", "G", 0), {
+    floor: 1,
+    next: 4,
+    pendingCount: 2,
+    leasedCount: 1,
+    isOrdered: false,
+  });
+  assert.deepEqual(
+    ["G", "pulling"].map((
+      group,
+    ) => [
+      cursors.floorOf("T", group, 0),
+      cursors.nextOf("T", group, 0),
+      [...cursors.ofGroup("T", group)].length,
+    ]),
+    [[1, 4, 1], [3, 3, 0]],
+  );
+  assert.deepEqual([cursors.progressOf("T", "pulling", 0), cursors.pendingCount], [undefined, 2]);
+});
+
+test("a move that a failed write has taken from the journal outlasts the replay, and a lease does not", async () => {
+  await using world = await started();
+  const { cursors, offsets, files, store, clock } = world;
+  for (const group of ["G", "reset"]) world.hold([1], { ...QUEUE, group });
+  await cursors.flush();
+  await world.stored();
+  files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
+  cursors.lease(cursors.find("T", "G", 0)!, 5, leased(4));
+  offsets.reset("reset", "T", 0, 0);
+  const failing = world.stored();
+  await cursors.flushMoves();
+  assert.ok(await failing instanceof ResponseError);
+  assert.deepEqual([cursors.isWritable, [...offsets.mark!]], [false, ["0@T@reset"]]);
+  assert.throws(() => cursors.requireDisk(), { code: ResponseCode.SERVICE_NOT_AVAILABLE });
+  await assert.rejects(cursors.flush());
+  offsets.removeGroup("unknown");
+  assert.equal(offsets.mark!.size, 1, "the table still tells which queues have cursors");
+  await until(() => (clock.advance(1000), cursors.isWritable));
+  await world.stored();
+  assert.deepEqual([world.pending(), world.pending("reset"), offsets.mark!.size, store.refusal], [
+    [1],
+    undefined,
+    0,
+    undefined,
+  ]);
+});
+
+test("a move whose flush fails is an error while the journal would undo it, and no move needs no flush", async () => {
+  await using world = await started();
+  const { cursors, offsets, store } = world;
+  world.hold([1]);
+  await world.stored();
+  const { flush } = store;
+  store.flush = () => Promise.reject(new Error("too slow"));
+  offsets.advance("G", "T", 0, 1);
+  offsets.removeGroup("unknown");
+  await cursors.flushMoves();
+  offsets.reset("G", "T", 0, 0);
+  await assert.rejects(cursors.flushMoves(), /too slow/);
+  offsets.setMark(undefined);
+  await cursors.flushMoves();
+  store.flush = flush;
+});
+
+test("a cursor is dropped if its last message is newer than its entry or can't be looked up, but not for one that has expired", async () => {
+  const entries = {
+    newer: () => ({ physicalOffset: 1e9 }),
+    unreadable: () => assert.fail("EIO"),
+    expired: () => undefined,
+  };
+  for (const [name, entryOf] of Object.entries(entries)) {
+    await using world = await unstarted(
+      await leftBy(({ hold, cursors }) => (hold([1]), cursors.open({ ...QUEUE, group: "new" }, 0))),
+    );
+    const queueEntry = world.store.queueEntry.bind(world.store);
+    world.store.queueEntry = (topic, queueId, offset) =>
+      topic === "T" && [3, -1].includes(offset) ? entryOf() as never : queueEntry(topic, queueId, offset);
+    world.cursors.start();
+    assert.deepEqual(
+      [world.pending(), world.pending("new")],
+      [name === "expired" ? [1] : undefined, []],
+      name,
+    );
+  }
+});
+
+test("cursors open only once the copies of their messages can be seen, and then finish the messages that have one", async () => {
+  const left = await leftBy(async ({ hold, cursors, store }) => {
+    hold([1, 2]);
+    await cursors.flush();
+    store.append(
+      draft("%RETRY%G_T", "b", {
+        preparedTransactionOffset: store.queueEntry("T", 0, 1)!.physicalOffset + 1,
+      }),
+    );
+  });
+  await using world = await unstarted(left);
+  const { cursors, store } = world;
+  const nextOffset = store.nextOffset.bind(store);
+  store.nextOffset = (topic, queueId) => nextOffset(topic, queueId) + Number(topic === "%RETRY%G_T");
+  cursors.start();
+  assert.deepEqual([cursors.isWritable, world.openings], [false, []]);
+  store.nextOffset = nextOffset;
+  assert.deepEqual([cursors.isWritable, world.pending()], [true, [2]]);
+});
+
+test("a start of cursors that are open changes nothing, and a journal that counts is not marked anew", async () => {
+  await using world = await unstarted(await leftBy(({ hold }) => hold([1])));
+  world.offsets.setMark = () => assert.fail("the mark is whole");
+  const lines = await logged(async () => {
+    world.cursors.start();
+    const cursor = world.cursors.find("T", "G", 0);
+    world.cursors.start();
+    await world.stored();
+    assert.equal(world.cursors.find("T", "G", 0), cursor);
+  });
+  assert.deepEqual([lines, world.openings], [[], [true]]);
 });

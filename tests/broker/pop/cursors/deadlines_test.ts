@@ -2,9 +2,10 @@
 /** What happens when a lease ends, and what may come between that and the copy of its message. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Lease, waitingLease } from "../../../../src/broker/pop/cursors/lease.ts";
+import { dueMsOf, type Lease, waitingLease } from "../../../../src/broker/pop/cursors/lease.ts";
 import { QueueRefusedError, StoreRefusedError } from "../../../../src/store/types.ts";
 import { logged } from "../../../harness/logged.ts";
+import { turns, until } from "../../../harness/until.ts";
 import { PopParts } from "../parts.ts";
 import { lease, QUEUE } from "./leases.ts";
 
@@ -189,3 +190,77 @@ for (const where of [{ isOrdered: true }, { isActing: true }]) {
     assert.deepEqual([counts, world.pending(), world.reads], [[0, 1, 1, 2, 2], [0, 1], []]);
   });
 }
+
+test("a stop waits for the copy that is being made, and begins no other", async () => {
+  await using world = await holding([lease(), lease()]);
+  const { pop, parts: { store, clock } } = world;
+  const [{ getMessages }, disk] = [store, Promise.withResolvers<void>()];
+  store.getMessages = (...place) => disk.promise.then(() => getMessages(...place));
+  clock.advance(1000);
+  pop.cursors.change(world.cursor, 1, lease({ dueMs: 0 }));
+  clock.advance(1);
+  const pausing = pop.pause();
+  await turns(3);
+  disk.resolve();
+  await pausing;
+  assert.deepEqual([await world.parts.bodies(RETRIES), world.reads], [["a"], [0]]);
+});
+
+test("the copies of a long run of messages are made in slices, each with its entries in the journal", async () => {
+  await using world = await holding([lease(), lease(), lease()]);
+  const { store, clock } = world.parts;
+  await world.pop.cursors.flush();
+  const append = store.append.bind(store);
+  const topics: string[] = [];
+  store.append = (
+    draft,
+    ...rest
+  ) => (clock.holdUp(2), topics.push(draft.topic === RETRIES ? "copy" : "journal"), append(draft, ...rest));
+  clock.advance(1000);
+  await until(() => world.pending().length === 0 && topics.at(-1) === "journal");
+  assert.deepEqual(topics, ["copy", "copy", "journal", "copy", "journal"]);
+});
+
+test("a message whose topic is missing waits for it, and a failure never shortens a lease that was extended meanwhile", async () => {
+  await using world = await holding([lease({ expiryMs: 1000 }), lease()]);
+  world.parts.topics.delete("T");
+  await world.pass(1000);
+  const dues = () => [...world.cursor.pending.values()].map(dueMsOf);
+  assert.deepEqual(dues(), [11_000, 11_000]);
+  world.parts.createTopic("T");
+  world.duringRead = () => {
+    world.pop.cursors.change(world.cursor, 0, lease({ dueMs: 50_000 }));
+    throw new Error("EIO");
+  };
+  await world.pass(10_000);
+  assert.deepEqual([dues(), await world.parts.bodies(RETRIES)], [[50_000], ["b"]]);
+});
+
+test("a read that fails does not bring back a message that was acknowledged meanwhile", async () => {
+  await using world = await holding([lease()]);
+  world.duringRead = () => {
+    world.pop.cursors.finish(world.cursor, 0);
+    throw new Error("EIO");
+  };
+  await world.pass(1000);
+  assert.deepEqual(world.pending(), []);
+});
+
+test("a cursor with thousands of messages is scanned at most once in some milliseconds, unless it has an index", async () => {
+  for (const isOrdered of [false, true]) {
+    await using world = await holding(Array(3000).fill(lease({ dueMs: 9000 })), { isOrdered });
+    if (isOrdered) world.cursor.linesAt(0, true);
+    world.pop.cursors.change(world.cursor, 0, lease({ dueMs: 1 }));
+    const counts = [];
+    for (const ms of [1, 1, 1]) counts.push((await world.pass(ms), world.freedCount));
+    assert.deepEqual(counts, isOrdered ? [1, 1, 1] : [0, 0, 1]);
+  }
+});
+
+test("a deleted group's messages are finished without a copy", async () => {
+  await using world = await holding([lease()]);
+  world.parts.settings = { ...world.parts.settings, popSkipsDeletedGroups: true };
+  world.parts.groups.delete("G");
+  await world.pass(1000);
+  assert.deepEqual([world.pending(), world.parts.topics.has(RETRIES)], [[], false]);
+});

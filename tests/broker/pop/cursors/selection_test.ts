@@ -244,3 +244,62 @@ test("a free line takes its turn by its oldest message that is still pending", (
   const orders = [9, 3, 0, 1].map((finished) => (cursor.finish(finished), firsts()));
   assert.deepEqual(orders, [[0, 1], [0, 1], [1, 2], [2]]);
 });
+
+test("a pop by key takes a whole line that only waited, and new messages of its key behind it", () => {
+  const selection = selecting({ 0: waitingLease(1, 2), 1: waitingLease(1, 1) });
+  const attempts = [
+    selection.offerPending(offer(0, 1), FRESH),
+    selection.offerPending(offer(1, 1), FRESH),
+    selection.offerNew(offer(2, 1), FRESH),
+  ];
+  assert.deepEqual([attempts, tokensOf(selection)], [[2, 1, 0], ["0:8", "1:8", "2:8"]]);
+});
+
+test("a repeated pop by key gets its whole line back without an attempt, even a message that would be a suspect", () => {
+  const held = running({ key: 1, attemptId: "a", attempts: 2, awaitsReport: true });
+  const selection = selecting({ 0: held, 1: held, 2: waitingLease(2) }, { attemptId: "a", maxAttempts: 3 });
+  assert.deepEqual([
+    selection.plan,
+    [0, 1].map((one) => selection.offerPending(offer(one, 1), FRESH)),
+    selection.hasSuspect,
+  ], [[0, 1, 2], [2, 2], false]);
+});
+
+test("a new message waits behind the pending ones of its line that the pop has not taken", () => {
+  const whole = selecting({ 0: lease(), 1: lease() }, { order: "QUEUE" });
+  whole.offerPending(offer(0), FRESH);
+  assert.deepEqual([whole.offerNew(offer(2), FRESH), whole.stopOffset, tokensOf(whole)], [undefined, 2, [
+    "0:8",
+  ]]);
+  const unordered = selecting({ 0: lease(), 1: lease() }, { order: "NONE" });
+  unordered.omit(0);
+  assert.deepEqual([unordered.offerPending(offer(1), FRESH), unordered.offerNew(offer(2), FRESH)], [1, 0]);
+});
+
+test("in the order of a whole queue, a suspect behind another message ends the response, and counts its earlier attempts", () => {
+  const pending = { 0: lease(), 1: lease({ awaitsReport: true }), 2: lease() };
+  const offered = (earlierCount: number) => {
+    const selection = selecting(pending, { order: "QUEUE", maxAttempts: 4 });
+    return [
+      [0, 1, 2].map((one) => selection.offerPending(offer(one, 0, { earlierCount }), FRESH)),
+      selection.hasLeftSuspect,
+    ];
+  };
+  assert.deepEqual([offered(0), offered(1)], [[[1, 1, 1], false], [[1, undefined, undefined], true]]);
+});
+
+test("a suspect's attempt goes on from those before its queue, up to the last", () => {
+  const attemptsOf = (earlierCount: number) =>
+    selecting({ 0: lease({ attempts: 1, awaitsReport: true }) }, { order: "QUEUE", maxAttempts: 6 })
+      .offerPending(offer(0, 0, { earlierCount }), FRESH);
+  assert.deepEqual([1, 3, 4].map(attemptsOf), [2, 2, 1]);
+});
+
+test("a retry that was silent early, or whose pop has no limit, is no suspect", () => {
+  const isSuspect = (maxAttempts: number | undefined, earlierCount: number) => {
+    const selection = selecting({}, { order: "NONE", maxAttempts });
+    selection.offerNew(offer(0, 0, { earlierCount, wasSilent: true }), FRESH);
+    return selection.hasSuspect;
+  };
+  assert.deepEqual([isSuspect(4, 2), isSuspect(4, 1), isSuspect(undefined, 9)], [true, false, false]);
+});
