@@ -176,6 +176,24 @@ test("a swap that was sent twice is never reported as not written", () =>
     assert.equal(await patiently(() => rig.connect([working]).engine.swap("k", "1", "mine")), false);
   }));
 
+test("calls go to the leader, and a member that keeps its status to itself is not silent", () =>
+  Rig.with(async (rig) => {
+    const paths = new Map<string, string[]>();
+    const member = (id: string) =>
+      rig.pretend(({ url }, response) => {
+        paths.set(id, [...paths.get(id) ?? [], url!]);
+        const isDenied = id === "1" && url === "/v3/maintenance/status";
+        response.statusCode = isDenied ? 403 : 200;
+        const status = { header: { member_id: id }, leader: "3" };
+        response.end(JSON.stringify(isDenied ? { code: 7, message: "permission denied" } : status));
+      });
+    const { etcd } = rig.connect([await member("1"), await member("2"), await member("3")]);
+    const answering = async () => (await patiently(() => etcd.call("kv/range", {}))).body.header!.member_id;
+    await eventually(async () =>
+      await answering() === "3" && paths.get("1")?.includes("/v3/cluster/member/list") === true
+    );
+  }));
+
 test("a server that is not etcd is named, and never taken for an empty one", () =>
   Rig.with(async (rig) => {
     const cases: [string, RegExp][] = [

@@ -11,7 +11,7 @@ import { type EtcdBody, EtcdError, Gateway, Status } from "./gateway.ts";
 const CALL_TIMEOUT_MS = 2500;
 /** After this long the next member is asked too. The first call goes on, since all members may be slow. */
 const HEDGE_MS = 400;
-/** How often every member is asked whether it runs, and which cluster it belongs to. */
+/** How often every member is asked whether it runs, whether it leads, and which cluster it belongs to. */
 const SURVEY_MS = 10_000;
 
 export interface EtcdOptions {
@@ -27,7 +27,10 @@ export interface Answer {
   readonly wasRepeated: boolean;
 }
 
-/** Sends each call to the member that answered last, and to the others if it fails or is slow. */
+/**
+ * Sends each call to one member, and to the others if it fails or is slow. That member is the leader, or the one
+ * that answered in its place: a follower opens a new TLS connection to the leader for each renewal of a lease.
+ */
 export class EtcdCluster {
   readonly #gateways: readonly Gateway[];
   readonly #user: EtcdOptions["user"];
@@ -101,9 +104,9 @@ export class EtcdCluster {
     const survey = new AbortController();
     this.#calls.add(survey);
     const deadline = this.#clock.after(CALL_TIMEOUT_MS, () => survey.abort());
-    const answers = this.#gateways.map((gateway) =>
-      this.#post(gateway, "cluster/member/list", {}, token, survey.signal)
-    );
+    const answers = this.#gateways.map(async (gateway, index) => {
+      if (await this.#askIfLeader(gateway, token, survey.signal)) this.#preferred = index;
+    });
     const done = Promise.allSettled(answers).then((outcomes) => {
       const missed = this.#gateways.filter((_, index) => outcomes[index].status === "rejected");
       this.#silentEndpoints = missed.filter((one) => this.#lastMissed.includes(one)).map(({ origin }) =>
@@ -114,6 +117,16 @@ export class EtcdCluster {
       this.#calls.delete(survey);
     });
     if (isFirst) await atMost(this.#clock, HEDGE_MS, done);
+  }
+
+  /** Rejects if the member does not answer. Some versions of etcd tell their status only to the user root. */
+  async #askIfLeader(gateway: Gateway, token: string | undefined, signal: AbortSignal): Promise<boolean> {
+    const ask = (path: string) => this.#post(gateway, path, {}, token, signal);
+    const { leader, header } = await ask("maintenance/status").catch((error) => {
+      if (!(error instanceof EtcdError)) throw error;
+      return ask("cluster/member/list");
+    });
+    return leader !== undefined && leader === header?.member_id;
   }
 
   async #post(gateway: Gateway, ...request: Parameters<Gateway["post"]>): Promise<EtcdBody> {
@@ -160,7 +173,7 @@ export class EtcdCluster {
       this.#post(this.#gateways[index], path, body, token, call.signal).finally(() => {
         for (const calls of [pending, this.#calls]) calls.delete(call);
       }).then((body) => {
-        if (!isOver) this.#preferred = index;
+        if (!isOver && asked > 1) this.#preferred = index;
         resolve({ body, wasRepeated: asked > 1 });
       }, (error) => {
         errors.set(this.#gateways[index], error);

@@ -17,7 +17,9 @@ export const Status = { FAILED_PRECONDITION: 9, UNAUTHENTICATED: 16 } as const;
 
 /** The fields of etcd's responses that we read. False, 0 and empty values are absent. */
 export interface EtcdBody {
-  readonly header?: { readonly cluster_id?: string };
+  readonly header?: { readonly cluster_id?: string; readonly member_id?: string };
+  /** The id of the member that leads. */
+  readonly leader?: string;
   readonly token?: string;
   readonly succeeded?: boolean;
   readonly responses?: readonly { response_range?: { kvs?: Record<string, string>[] } }[];
