@@ -35,6 +35,7 @@ services:
       - --enable-grpc-gateway=true
       - --pre-vote=true
       - --heartbeat-interval=200
+      - --backend-batch-interval=1000000000ns
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap
@@ -78,6 +79,7 @@ services:
       - --enable-grpc-gateway=true
       - --pre-vote=true
       - --heartbeat-interval=200
+      - --backend-batch-interval=1000000000ns
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap
@@ -121,6 +123,7 @@ services:
       - --enable-grpc-gateway=true
       - --pre-vote=true
       - --heartbeat-interval=200
+      - --backend-batch-interval=1000000000ns
       - --auto-compaction-mode=periodic
       - --auto-compaction-retention=24h
       - --logger=zap

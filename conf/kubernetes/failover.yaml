@@ -41,6 +41,7 @@ data:
     enable-grpc-gateway: true
     pre-vote: true
     heartbeat-interval: 200
+    backend-batch-interval: 1000000000
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"
@@ -68,6 +69,7 @@ data:
     enable-grpc-gateway: true
     pre-vote: true
     heartbeat-interval: 200
+    backend-batch-interval: 1000000000
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"
@@ -95,6 +97,7 @@ data:
     enable-grpc-gateway: true
     pre-vote: true
     heartbeat-interval: 200
+    backend-batch-interval: 1000000000
     auto-compaction-mode: "periodic"
     auto-compaction-retention: "24h"
     logger: "zap"

@@ -79,5 +79,11 @@ export function argumentsOf(kind: Server["kind"], settings: Container["settings"
     return [kind, `--set-file=${SECRET_FILES}/${ACCOUNTS_FILE}`, ...options("--set=", settings)];
   }
   const { "client-transport-security": client, "peer-transport-security": peer, ...rest } = settings;
-  return [...options("--", rest), ...options("--", client), ...options("--peer-", peer)];
+  // The file takes a duration as a number, and the command line needs its unit.
+  const batchInterval = { "backend-batch-interval": `${rest["backend-batch-interval"]}ns` };
+  return [
+    ...options("--", { ...rest, ...batchInterval }),
+    ...options("--", client),
+    ...options("--peer-", peer),
+  ];
 }

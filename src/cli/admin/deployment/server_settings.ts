@@ -271,6 +271,8 @@ function etcdSettings(site: Site, host: string) {
     "pre-vote": true,
     // Wake-ups are what an idle etcd costs. This is the most that its default election timeout of 1 s allows.
     "heartbeat-interval": 200,
+    // In ns; the default is 100 ms. Writes are durable in etcd's log before they reach its database.
+    "backend-batch-interval": 1e9,
     "auto-compaction-mode": "periodic",
     "auto-compaction-retention": "24h",
     "logger": "zap",

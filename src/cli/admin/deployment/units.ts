@@ -3,6 +3,7 @@
 import { posix } from "node:path";
 import { parseDuration } from "../../../base/text/time_text.ts";
 import { hasFailover } from "./description.ts";
+import { ETCD_ENVIRONMENT, ETCD_TIMER_SLACK_NS } from "./etcd_process.ts";
 import { GENERATED } from "./server_settings.ts";
 import { argumentsOf, type Server, serversOn } from "./servers.ts";
 import { type Site, storeOf } from "./site.ts";
@@ -59,11 +60,16 @@ RestartSec=1
 TimeoutStartSec=infinity
 TimeoutStopSec=${server.kind === "etcd" ? `${ETCD_STOP_SECONDS}s` : "2min"}
 LimitNOFILE=1048576
-${sandbox(Object.values(site.directories(server.host)))}
+${server.kind === "etcd" ? etcdTuning() : ""}${sandbox(Object.values(site.directories(server.host)))}
 
 [Install]
 WantedBy=multi-user.target
 `;
+}
+
+function etcdTuning(): string {
+  const variables = Object.entries(ETCD_ENVIRONMENT).map(([name, value]) => `${name}=${value}`);
+  return `Environment=${variables.join(" ")}\nTimerSlackNSec=${ETCD_TIMER_SLACK_NS}\n`;
 }
 
 /** A member that has lost its data has forgotten its votes, so only a deployment may bring it back. */

@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import process from "node:process";
 import { ownCommand } from "../../../base/runtime/own_command.ts";
 import { replaceFile } from "../../../base/os/replace_file.ts";
 import { UsageError } from "../../../base/usage_error.ts";
@@ -11,6 +12,7 @@ import { adminCommand, numberOption } from "../command.ts";
 import { isPortInUse } from "../doctor/running.ts";
 import { accessFacts, asAdministrator, saveContext } from "./administrator.ts";
 import { hasOwnEtcd, portsOf, readDescription } from "./description.ts";
+import { ETCD_ENVIRONMENT, withEtcdTimerSlack } from "./etcd_process.ts";
 import { generate, writeGenerated } from "./generate.ts";
 import { ETCD_PACKAGES, localEtcd } from "./programs.ts";
 import { RunningCluster } from "./readiness.ts";
@@ -135,16 +137,19 @@ class LocalProcess {
     surroundings: Surroundings,
     onEnd: (problem: string) => void,
   ) {
-    const [program, ...first] = server.kind === "etcd" ? ["etcd"] : ownCommand(surroundings.program);
+    const isEtcd = server.kind === "etcd";
+    const [program, ...first] = isEtcd ? ["etcd"] : ownCommand(surroundings.program);
     const { logs } = site.directories(server.host);
     mkdirSync(logs, { recursive: true });
     const outputFile = join(logs, `${server.name}.out`);
     const output = openSync(outputFile, "w");
     // In this process group, so that no server outlives a second Ctrl-C.
-    this.#child = spawn(program, [...first, ...argumentsOf(site, server)], {
-      stdio: ["ignore", output, output],
-      env: surroundings.environment,
-    });
+    const start = () =>
+      spawn(program, [...first, ...argumentsOf(site, server)], {
+        stdio: ["ignore", output, output],
+        env: { ...isEtcd && ETCD_ENVIRONMENT, ...surroundings.environment ?? process.env },
+      });
+    this.#child = isEtcd ? withEtcdTimerSlack(start) : start();
     closeSync(output);
     this.#ended = new Promise<string | undefined>((resolve) => {
       this.#child.once("error", ({ message }) => resolve(message));
