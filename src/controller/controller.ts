@@ -16,9 +16,8 @@ import { type KnownView, sightingOf } from "./view.ts";
 
 const logger = getLogger(["rmq", "controller"]);
 
-const TICKS_PER_ROUND = 2;
-/** While every set is calm, the records are read this seldom. Every election begins with a loss, which ends that. */
-const CALM_READ_MS = 3000;
+/** While every set is calm, the records are read this seldom. A loss, or a new epoch in a heartbeat, ends the calm. */
+const CALM_READ_MS = 10_000;
 
 export interface ControllerOptions extends SetsOptions, Naming {
   readonly notifier: Notifier;
@@ -49,7 +48,6 @@ export class Controller {
   #failures = new Map<string, string>();
   #status: ControllerStatus;
   readonly #timer: Timer;
-  #tickCount = 0;
   #running: Promise<void> | undefined;
   #isDue = false;
   /** Until this monotonic time, a round only keeps the lease and the report up to date. */
@@ -113,7 +111,7 @@ export class Controller {
 
   #tick(): void {
     this.#heartbeats.tick();
-    if (this.#tickCount++ % TICKS_PER_ROUND === 0) this.#wake();
+    this.#wake();
   }
 
   #wake(): void {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../base/loop/clock.ts";
+import type { Clock, Timer } from "../base/loop/clock.ts";
 import { Fitness, type MemberHeartbeat } from "../protocol/headers/controller.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
@@ -11,7 +11,9 @@ import { CONNECTION_ENDED, type Identity, type LastHeartbeat } from "./view.ts";
 const logger = getLogger(["rmq", "controller"]);
 
 /** How often `tick` must be called. */
-export const TICK_MS = 250;
+export const TICK_MS = 500;
+/** A longer time between two ticks is a stall of this controller. */
+const MAX_TICK_MS = TICK_MS + 250;
 /** Keeps a controller's report below etcd's request limit. */
 export const MAX_BROKERS = 2048;
 /** How long a lost broker counts against the controllers that still hear it. */
@@ -49,6 +51,14 @@ export function keyOf({ brokerName, cluster, id, address }: Identity): string {
   return `${brokerName}\n${cluster}\n${id}\n${address}`;
 }
 
+function deadlineOf({ heardMs, heartbeat }: Broker): number {
+  return heardMs + heartbeat.heartbeatTimeoutMills;
+}
+
+function hasSameEpochs(a: MemberHeartbeat, b: MemberHeartbeat): boolean {
+  return a.epoch === b.epoch && a.syncStateSetEpoch === b.syncStateSetEpoch;
+}
+
 /** The brokers whose heartbeats reach this controller. */
 export class Heartbeats {
   readonly #clock: Clock;
@@ -57,8 +67,10 @@ export class Heartbeats {
   readonly #watched = new WeakSet<Connection>();
   #tickedMs: number;
   #awakeAtTickMs = 0;
+  /** Runs only while a broker is about to time out. */
+  #deadline: Timer | undefined;
 
-  /** `onChange` is called when a broker is first heard or lost. */
+  /** `onChange` is called when a broker is first heard, is lost, or states another epoch. */
   constructor(clock: Clock, onChange: () => void) {
     this.#clock = clock;
     this.#onChange = onChange;
@@ -67,7 +79,7 @@ export class Heartbeats {
 
   /** The time since the start, without stalls: heartbeats that wait unread in a socket are not silence. */
   get awakeMs(): number {
-    return this.#awakeAtTickMs + Math.min(this.#clock.monotonicMs() - this.#tickedMs, 2 * TICK_MS);
+    return this.#awakeAtTickMs + Math.min(this.#clock.monotonicMs() - this.#tickedMs, MAX_TICK_MS);
   }
 
   /** @throws ResponseError if there are too many brokers */
@@ -95,7 +107,7 @@ export class Heartbeats {
     if (former === undefined || former.loss !== undefined) {
       logger.info("broker {id} of {brokerName} at {address} sends heartbeats", { ...identity });
       this.#onChange();
-    }
+    } else if (!hasSameEpochs(former.heartbeat, heartbeat)) this.#onChange();
     if (connection.closed || !this.#watched.has(connection)) this.#watch(connection);
   }
 
@@ -104,11 +116,9 @@ export class Heartbeats {
     this.#awakeAtTickMs = nowMs;
     this.#tickedMs = this.#clock.monotonicMs();
     for (const [key, broker] of this.#brokers) {
-      const silentMs = nowMs - broker.heardMs;
-      const timeoutMs = broker.heartbeat.heartbeatTimeoutMills;
-      if (broker.loss !== undefined && silentMs > timeoutMs + LOSS_KEPT_MS) this.#brokers.delete(key);
-      else if (silentMs >= timeoutMs) this.#lose(broker, `silent for ${(silentMs / 1000).toFixed(1)} s`);
+      if (broker.loss !== undefined && nowMs > deadlineOf(broker) + LOSS_KEPT_MS) this.#brokers.delete(key);
     }
+    this.#awaitDeadline();
   }
 
   reports(): BrokerPresence[] {
@@ -150,6 +160,28 @@ export class Heartbeats {
   /** Call it before closing connections, which would otherwise count as deaths. */
   clear(): void {
     this.#brokers.clear();
+    this.#deadline?.cancel();
+  }
+
+  /** Never loses a broker at once: after a stall, its heartbeats are read first. */
+  #awaitDeadline(): void {
+    if (this.#deadline !== undefined) return;
+    let deadlineMs = Infinity;
+    for (const broker of this.#brokers.values()) {
+      if (broker.loss === undefined) deadlineMs = Math.min(deadlineMs, deadlineOf(broker));
+    }
+    const leftMs = deadlineMs - this.awakeMs;
+    if (leftMs <= TICK_MS) this.#deadline = this.#clock.after(Math.max(1, leftMs), () => this.#loseSilent());
+  }
+
+  #loseSilent(): void {
+    this.#deadline = undefined;
+    const nowMs = this.awakeMs;
+    for (const broker of this.#brokers.values()) {
+      if (nowMs < deadlineOf(broker)) continue;
+      this.#lose(broker, `silent for ${((nowMs - broker.heardMs) / 1000).toFixed(1)} s`);
+    }
+    this.#awaitDeadline();
   }
 
   #watch(connection: Connection): void {

@@ -8,6 +8,8 @@ import type { BrokerLiveness } from "./view.ts";
 
 export const CONTROLLERS = "controllers/";
 export const LEASE_SECONDS = 3;
+/** Rounds come twice a second, so every third one renews the lease, at half of its time. */
+const RENEW_AFTER_MS = 1250;
 
 const schema = v.object({
   address: v.string(),
@@ -93,7 +95,7 @@ export class Presence {
     const nowMs = this.#clock.monotonicMs();
     const lease = this.#lease;
     if (lease !== undefined) {
-      if (nowMs - lease.renewedMs < LEASE_SECONDS * 1000 / 4) return lease.id;
+      if (nowMs - lease.renewedMs < RENEW_AFTER_MS) return lease.id;
       if (await this.#engine.renew(lease.id)) {
         lease.renewedMs = nowMs;
         return lease.id;

@@ -237,13 +237,33 @@ test("calm sets are seldom read, and a master's death ends the calm at once", as
     return {};
   };
   await group.pass(30_000);
-  assert.ok(readCount <= 3 * 11, `${readCount} reads`);
+  assert.ok(readCount <= 3 * 3, `${readCount} reads`);
   group.brokers[0].kill();
   await group.pass(0);
   assert.deepEqual(group.state, [2, 2, [2]]);
   readCount = 0;
   await group.pass(5000);
   assert.ok(readCount >= 3 * 10, `${readCount} reads`);
+});
+
+test("a new epoch in a heartbeat ends the calm of the controllers that did not decide", async () => {
+  const group = await Group.running();
+  await group.brokers[1].elect({ designateElect: true });
+  group.brokers[1].says = { epoch: 2 };
+  group.brokers[1].beat();
+  await group.pass(0);
+  assert.deepEqual(group.controllers.map(({ status }) => status.sets.get("a")!.masterEpoch), [2, 2, 2]);
+});
+
+test("a silent master is replaced at its timeout, also between two ticks", async () => {
+  const group = await Group.running();
+  group.clock.advance(250);
+  group.brokers[0].beat();
+  group.brokers[0].freeze();
+  await group.pass(2750);
+  assert.deepEqual(group.state, [1, 1, [1, 2, 3]]);
+  await group.pass(250);
+  assert.deepEqual(group.state, [2, 2, [2]]);
 });
 
 test("a controller does not take its own stall for the silence of brokers", async () => {
