@@ -19,6 +19,9 @@ import { nodeTls } from "./tls_policy.ts";
 
 const logger = getLogger(["rmq", "tls"]);
 
+/** A handshake reloads the certificates itself. This poll keeps the log and the metrics of a quiet port up to date. */
+const CERTIFICATE_POLL_MS = 10_000;
+
 export interface Accepted {
   /** The peer, or the client that a trusted proxy has named. */
   readonly remote: Endpoint;
@@ -89,9 +92,10 @@ export class Acceptor {
     this.#isTrustedProxy = networkMatcher(trustedProxies);
     if (tls.mode === "disabled") return;
     try {
-      this.#certificates = new ServerCertificates(tls, clock, () => {
+      const onChange = () => {
         this.#tlsServer = this.#newTlsServer();
-      });
+      };
+      this.#certificates = new ServerCertificates(tls, clock, onChange, CERTIFICATE_POLL_MS);
     } catch (error) {
       if (!tls.startsWithoutTls) throw error;
       logger.error("TLS clients are refused until a restart: {problem}", { problem: messageOf(error) });
@@ -206,6 +210,7 @@ export class Acceptor {
     for (const caller of [...this.#queued].slice(0, HANDSHAKES_PER_TURN)) {
       this.#queued.delete(caller);
       try {
+        this.#certificates!.refresh();
         this.#tlsServer ??= this.#newTlsServer();
         this.#tlsServer.emit("connection", caller.socket);
       } catch (error) {

@@ -10,6 +10,7 @@ import { policyBreach, policyOptions, type TlsPolicy } from "./tls_policy.ts";
 
 const logger = getLogger(["rmq", "tls"]);
 
+/** A new connection gets files that were read at most this long ago. */
 export const RELOAD_INTERVAL_MS = 1000;
 
 /** Without `certPath` the server presents a self-signed certificate. */
@@ -32,10 +33,17 @@ let madeUp: { key: string; cert: string } | undefined;
 export class ServerCertificates {
   readonly #tls: ServerTls;
   readonly #files: CertificateFiles;
+  readonly #clock: Clock;
+  readonly #onChange: () => void;
   readonly #timer: Timer | undefined;
+  #readMs: number;
 
-  /** Calls `onChange` after the files were reloaded. @throws Error that names the unusable file */
-  constructor(tls: ServerTls, clock: Clock, onChange: () => void) {
+  /**
+   * Calls `onChange` after the files were reloaded.
+   * @param pollMs may be long for a server that calls `refresh` before each handshake
+   * @throws Error that names the unusable file
+   */
+  constructor(tls: ServerTls, clock: Clock, onChange: () => void, pollMs = RELOAD_INTERVAL_MS) {
     const { certPath, trustCertPath, clientAuth = "none", verifiesClients = true } = tls;
     if (tls.needsCertificate && certPath === undefined) {
       throw new Error("tls.test.mode.enable=false needs tls.server.certPath and tls.server.keyPath");
@@ -45,15 +53,26 @@ export class ServerCertificates {
       throw new Error("tls.server.authClient=true needs tls.server.trustCertPath");
     }
     this.#tls = tls;
+    this.#clock = clock;
+    this.#onChange = onChange;
     this.#files = new CertificateFiles(tls);
-    const paths = [certPath, trustCertPath].filter(Boolean).join(" and ");
-    if (paths === "") return;
+    this.#readMs = clock.monotonicMs();
+    if (!certPath && !trustCertPath) return;
     if (this.expiryMs < clock.nowMs()) logger.warn("{path} has expired; replace it", { path: certPath });
-    this.#timer = clock.every(RELOAD_INTERVAL_MS, () => {
-      if (!this.#files.refresh()) return;
-      onChange();
-      logger.info("reloaded {paths}", { paths });
-    });
+    this.#timer = clock.every(pollMs, () => this.#reload());
+  }
+
+  /** Reads the files again, unless that was done lately. */
+  refresh(): void {
+    if (this.#clock.monotonicMs() - this.#readMs >= RELOAD_INTERVAL_MS) this.#reload();
+  }
+
+  #reload(): void {
+    this.#readMs = this.#clock.monotonicMs();
+    if (!this.#files.refresh()) return;
+    this.#onChange();
+    const { certPath, trustCertPath } = this.#tls;
+    logger.info("reloaded {paths}", { paths: [certPath, trustCertPath].filter(Boolean).join(" and ") });
   }
 
   /** When the server's chain expires; Infinity if it is self-signed. */
