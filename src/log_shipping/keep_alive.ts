@@ -3,7 +3,7 @@
 
 const CHECKS_PER_INTERVAL = 4;
 /** The members of a controlled set wake this often anyway. */
-const SHARED_CHECK_MS = 250;
+const SHARED_CHECK_MS = 500;
 
 export interface KeepAliveIntervals {
   /** An idle connection gets a heartbeat after this long. */
@@ -14,7 +14,9 @@ export interface KeepAliveIntervals {
 
 export function checkPeriodMs({ heartbeatIntervalMs, housekeepingIntervalMs }: KeepAliveIntervals): number {
   const shortestMs = Math.min(heartbeatIntervalMs, housekeepingIntervalMs);
-  return Math.max(1, shortestMs / CHECKS_PER_INTERVAL, Math.min(shortestMs / 2, SHARED_CHECK_MS));
+  const isSharable = heartbeatIntervalMs >= SHARED_CHECK_MS &&
+    housekeepingIntervalMs >= CHECKS_PER_INTERVAL * SHARED_CHECK_MS;
+  return Math.max(shortestMs / CHECKS_PER_INTERVAL, isSharable ? SHARED_CHECK_MS : 1);
 }
 
 /** Rounds to the nearest check, so that a check which comes a moment early does not put the heartbeat off. */

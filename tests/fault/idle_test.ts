@@ -28,9 +28,9 @@ test("an idle controlled set wakes only to detect failures and to copy", PATIENT
   const [slave, master] = [a1, a2].sort((a, b) =>
     Object.keys(a.requests).length - Object.keys(b.requests).length
   );
-  // Four ticks a second, and two heartbeats a second from each member.
-  assertAtMost(controller1, { wakeUps: 250, requests: 270, rewrites: 0 });
+  // Two ticks a second, and two heartbeats a second from each member.
+  assertAtMost(controller1, { wakeUps: 130, requests: 270, rewrites: 0 });
   // A member renews `standing.json` six times a minute.
-  assertAtMost(slave, { wakeUps: 380, requests: 0, rewrites: 6 });
-  assertAtMost(master, { wakeUps: 530, requests: 340, rewrites: 6 });
+  assertAtMost(slave, { wakeUps: 160, requests: 0, rewrites: 6 });
+  assertAtMost(master, { wakeUps: 350, requests: 120, rewrites: 6 });
 });

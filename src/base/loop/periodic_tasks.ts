@@ -16,6 +16,8 @@ const LONG_BEAT_MS = 500;
 const COARSE_BEATS_MS = [LONG_BEAT_MS, LONG_BEAT_MS / 2];
 /** Timers may fire this much too early. */
 const EARLY_MS = 1;
+/** `alignedDelayMs` passes over a beat that is nearer than this. */
+const NEAR_BEAT_MS = 20;
 /** A task that keeps failing is logged at most this often. */
 const FAILURE_LOG_INTERVAL_MS = 60_000;
 
@@ -31,6 +33,15 @@ export function loggingFailures(clock: Pick<Clock, "monotonicMs">, callback: () 
       logger.error("a periodic task failed and will run again: {error}", { error });
     }
   };
+}
+
+/**
+ * Shortens a delay of whole half seconds, so that a single timer shares a wake-up with the periodic tasks. The result
+ * is at most `NEAR_BEAT_MS` longer than `delayMs`. Other delays stay as they are.
+ */
+export function alignedDelayMs(clock: Pick<Clock, "nowMs">, delayMs: number): number {
+  if (delayMs === 0 || delayMs % LONG_BEAT_MS !== 0) return delayMs;
+  return delayMs + NEAR_BEAT_MS - (clock.nowMs() + NEAR_BEAT_MS) % LONG_BEAT_MS;
 }
 
 interface Task {

@@ -39,6 +39,8 @@ const MAX_SURPLUS_ROWS = 10_000;
 
 /** Collects a table's changes for each of its watchers. */
 export class RowWatchers {
+  /** Rises with each change, also while there is no watcher. */
+  changeCount = 0;
   readonly #watchers = new Set<ChangedRows>();
 
   watch(): ChangedRows {
@@ -58,6 +60,7 @@ export class RowWatchers {
 
   /** @param rowCount the size of the table */
   note(group: string, topic: string, rowCount: number): void {
+    this.changeCount++;
     if (this.#watchers.size === 0) return;
     for (const changed of this.#watchers) {
       changed.add(group, topic);

@@ -8,6 +8,8 @@ export interface CopyStep {
   /**
    * In a controlled set, a `table` is copied at each change, before the change is acknowledged. `progress` is
    * copied periodically. `bulk` takes long or blocks, and no client waits for it.
+   * The slaves of a quiet master pause the first two kinds, so state that changes without a record in the log or an
+   * announcement needs a version in `TableFeedOptions.versions`.
    */
   readonly kind: "table" | "progress" | "bulk";
   /** Whether a member stays out of the in-sync set until it has this table. */

@@ -5,11 +5,15 @@ import { bool, header, type HeaderOf, int, long, optional, text } from "../heade
 /** EXCHANGE_BROKER_HA_INFO: a slave states which version of the master's tables it has copied. Versions restart with each epoch. */
 export const tablesCopied = header({ memberId: long, tablesEpoch: int, tablesVersion: long });
 
+/** A master whose log, tables and offsets have not changed for this long is quiet. */
+export const QUIET_MS = 30_000;
+
 /** `offsetsVersion` is the last version that also changed consumer offsets. */
 export const tablesOffered = header({
   tablesEpoch: optional(int),
   tablesVersion: optional(long),
   offsetsVersion: optional(long),
+  isQuiet: optional(bool),
 });
 
 /** GET_BROKER_CONFIG: the request asks for the set-wide settings only, and the response says that it has them. */

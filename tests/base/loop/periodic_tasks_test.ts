@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { PeriodicTasks } from "../../../src/base/loop/periodic_tasks.ts";
+import { alignedDelayMs, PeriodicTasks } from "../../../src/base/loop/periodic_tasks.ts";
 import { systemClock } from "../../../src/base/loop/system_clock.ts";
 import { logged } from "../../harness/logged.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -103,6 +103,14 @@ describe("PeriodicTasks", () => {
     assert.deepEqual(lines.map((line) => line.split(": ").at(-1)), ["failure 1", "failure 601"]);
     assert.deepEqual(seen.slice(0, 2), ["other 100", "other 200"]);
   });
+});
+
+test("an aligned delay ends at a half second, and a timer that fired early does not fire again at once", () => {
+  const delaysAt = (nowMs: number) =>
+    [500, 2000, 167, 0].map((ms) => alignedDelayMs({ nowMs: () => nowMs }, ms));
+  assert.deepEqual(delaysAt(7000), [500, 2000, 167, 0]);
+  assert.deepEqual(delaysAt(7300), [200, 1700, 167, 0]);
+  assert.deepEqual(delaysAt(7499), [501, 2001, 167, 0]);
 });
 
 test("the system clock repeats short and long periods until cancelled", async () => {

@@ -12,7 +12,8 @@ import type { MemberRole } from "./member_role.ts";
 
 const logger = getLogger(["rmq", "member"]);
 
-const LOOK_MS = 1000;
+/** Just under a second, because the calls of `look` come twice a second and are not exact. */
+const LOOK_MS = 900;
 
 export interface Peer {
   readonly id: number;

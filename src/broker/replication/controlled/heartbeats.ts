@@ -6,6 +6,7 @@
 import { getLogger } from "@logtape/logtape";
 import { urgentTasks } from "../../../base/loop/urgent_tasks.ts";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { alignedDelayMs } from "../../../base/loop/periodic_tasks.ts";
 import { sendNow } from "../../../base/loop/turn.ts";
 import { heartbeatRequest } from "../../../requests/controller_api.ts";
 import type { MemberHeartbeat } from "../../../protocol/headers/controller.ts";
@@ -16,6 +17,8 @@ const logger = getLogger(["rmq", "member"]);
 
 const BEATS_PER_TIMEOUT = 6;
 const MAX_INTERVAL_MS = 1000;
+/** This many heartbeats after an answer ask for none: each answer wakes the broker. */
+const ONE_WAY_BEATS = 2;
 /** Far beyond the replacement of a silent connection, since a timeout would close it. */
 const ANSWER_TIMEOUT_MS = 600_000;
 /** Lets Apache's controller process a heartbeat before the end of its connection. */
@@ -58,7 +61,7 @@ export class Heartbeats {
     const urgent = urgentTasks.add(() => {
       if (clock.monotonicMs() >= this.#dueMs + this.#intervalMs / 2) this.#beat();
     });
-    this.#running = { timer: clock.after(this.#intervalMs, this.#onTimer), urgent };
+    this.#running = { timer: this.#nextTimer(), urgent };
     this.#beat();
   }
 
@@ -88,8 +91,13 @@ export class Heartbeats {
     this.pause();
   }
 
+  #nextTimer(): Timer {
+    const { clock } = this.#options;
+    return clock.after(alignedDelayMs(clock, this.#intervalMs), this.#onTimer);
+  }
+
   readonly #onTimer = (): void => {
-    this.#running!.timer = this.#options.clock.after(this.#intervalMs, this.#onTimer);
+    this.#running!.timer = this.#nextTimer();
     for (const link of this.#links) link.countInterval();
     this.#beat();
   };
@@ -103,6 +111,13 @@ export class Heartbeats {
   }
 }
 
+interface OpenLink {
+  readonly connection: Connection;
+  /** The intervals since the last answer. */
+  silentIntervals: number;
+  isAsking: boolean;
+}
+
 /**
  * The connection to one controller. After a partition, TCP would back off for as long again, so a connection
  * without answers is replaced. The old one is closed last, in case the controller was only slow.
@@ -110,7 +125,7 @@ export class Heartbeats {
 class Link {
   readonly #address: string;
   readonly #options: HeartbeatsOptions;
-  #open: { readonly connection: Connection; silentIntervals: number | undefined } | undefined;
+  #open: OpenLink | undefined;
   #replaced: Connection | undefined;
   #connecting: HeartbeatClient | undefined;
 
@@ -120,7 +135,7 @@ class Link {
   }
 
   countInterval(): void {
-    if (this.#open?.silentIntervals !== undefined) this.#open.silentIntervals++;
+    if (this.#open !== undefined) this.#open.silentIntervals++;
   }
 
   /** One heartbeat at a time asks for an answer. */
@@ -129,14 +144,8 @@ class Link {
     const isSilent = (open?.silentIntervals ?? 0) > BEATS_PER_TIMEOUT;
     if ((open === undefined || isSilent) && this.#connecting === undefined) void this.#connect();
     if (open === undefined) return;
-    if (open.silentIntervals !== undefined) return open.connection.notify(request);
-    open.silentIntervals = 0;
-    open.connection.request(request, ANSWER_TIMEOUT_MS).then(
-      () => {
-        open.silentIntervals = undefined;
-      },
-      () => {},
-    );
+    if (open.isAsking || open.silentIntervals <= ONE_WAY_BEATS) open.connection.notify(request);
+    else ask(open, request).catch(() => {});
   }
 
   close(): void {
@@ -159,18 +168,24 @@ class Link {
       if (this.#connecting !== client) return connection.close();
       if (this.#replaced === undefined) this.#replaced = this.#open?.connection;
       else this.#open?.connection.close();
-      const open = { connection, silentIntervals: 0 as number | undefined };
+      const open = { connection, silentIntervals: 0, isAsking: false };
       this.#open = open;
       this.#connecting = undefined;
       connection.onClose(() => {
         if (this.#open === open) this.#open = undefined;
       });
-      await connection.request(heartbeatRequest(this.#options.heartbeat()), ANSWER_TIMEOUT_MS);
-      open.silentIntervals = undefined;
+      await ask(open, heartbeatRequest(this.#options.heartbeat()));
       this.#closeReplaced();
     } catch (error) {
       if (this.#connecting === client) this.#connecting = undefined;
       logger.debug("no heartbeat to controller {address}: {error}", { address: this.#address, error });
     }
   }
+}
+
+async function ask(open: OpenLink, request: OutgoingRequest): Promise<void> {
+  open.isAsking = true;
+  await open.connection.request(request, ANSWER_TIMEOUT_MS);
+  open.isAsking = false;
+  open.silentIntervals = 0;
 }

@@ -43,6 +43,8 @@ export interface FollowingOptions {
   /** The broker must be reopened with this cut. */
   onDiverged: (cut: LogCut) => void;
   onCaughtUp: () => void;
+  /** Called when `state.phase` changes. */
+  onChange: () => void;
 }
 
 export class LogFollower {
@@ -79,6 +81,7 @@ export class LogFollower {
       housekeepingIntervalMs: settings.haHousekeepingIntervalMs,
       startAtLastFile: false,
     });
+    this.#log.onPhase(options.onChange);
   }
 
   get master(): FollowedMaster | undefined {

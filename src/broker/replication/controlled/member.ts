@@ -21,6 +21,8 @@ import { MemberRole } from "./member_role.ts";
 
 const logger = getLogger(["rmq", "member"]);
 
+/** How often the member checks that its role is settled. */
+const TICK_MS = 500;
 /** How often the controller is asked while something is unsettled. */
 const URGENT_MS = 250;
 /** The pause after an opening or a cut has failed. */
@@ -66,6 +68,7 @@ export class SetMember {
   #listedMs = -Infinity;
   #reopenFromMs = -Infinity;
   #timer: Timer | undefined;
+  #urgentTick: Timer | undefined;
   #running: Promise<void> | undefined;
   #isDue = false;
   #isStopped = false;
@@ -113,14 +116,16 @@ export class SetMember {
   /** Opens the broker as a slave without a master. Rejects if that fails. */
   async start(): Promise<void> {
     await this.#open(undefined);
-    this.#timer = this.#options.clock.every(URGENT_MS, () => this.#tick());
+    this.#timer = this.#options.clock.every(TICK_MS, () => this.#tick());
     this.#tick();
   }
 
   /** Asks the controller now. Its notifications are only hints, since they can be late or forged. */
   wake(): void {
     this.#isDue = true;
-    if (this.#timer !== undefined && !this.#isStopped) this.#running ??= this.#run();
+    if (this.#timer === undefined || this.#isStopped) return;
+    this.#tickSoon();
+    this.#running ??= this.#run();
   }
 
   /**
@@ -142,6 +147,7 @@ export class SetMember {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#urgentTick?.cancel();
     this.#role?.inSync?.freeze();
     this.#link.close();
     await this.#running;
@@ -156,7 +162,14 @@ export class SetMember {
       !this.#state?.syncStateSet.includes(id!);
   }
 
+  #tickSoon(): void {
+    if (this.#timer === undefined || this.#isStopped) return;
+    this.#urgentTick ??= this.#options.clock.after(URGENT_MS, () => this.#tick());
+  }
+
   #tick(): void {
+    this.#urgentTick?.cancel();
+    this.#urgentTick = undefined;
     const { clock, settings } = this.#options;
     const broker = this.#broker;
     if (broker !== undefined) void this.disk.look(this.#role, () => broker.handOver?.());
@@ -299,6 +312,7 @@ export class SetMember {
       api: this.#link.changing,
       reachesController: () => this.#link.isReachable,
       onElectable: () => this.#link.heartbeats.start(),
+      onFollowingChange: () => this.#tickSoon(),
       onDiverged: ({ offset }: { offset: number }) => {
         this.#cutOffset = offset;
         this.wake();

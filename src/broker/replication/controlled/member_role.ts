@@ -34,6 +34,8 @@ export interface MemberRoleOptions extends MemberContext {
   readonly election: SetState | undefined;
   readonly api: Pick<ControllerApi, "alterSyncStateSet">;
   readonly reachesController: () => boolean;
+  /** The connection to the master has begun or ended. */
+  readonly onFollowingChange: () => void;
   readonly onDiverged: (cut: LogCut) => void;
   /** A log that may have lost its end is complete again. */
   readonly onElectable: () => void;
@@ -81,6 +83,7 @@ export class MemberRole {
       epochs,
       network,
       hello: { memberId: id, isLearner: settings.isLearner, copiesTables: options.copiesTables },
+      onChange: options.onFollowingChange,
       onDiverged: (cut) => {
         store.cutOnClose(cut);
         options.onDiverged(cut);

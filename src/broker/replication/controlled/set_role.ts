@@ -101,6 +101,15 @@ export class SetRole implements ReplicaRole {
         locks: parts.locks,
         epoch: role.masterEpoch!,
         slaveTimeoutMs,
+        versions: () => [
+          topics.dataVersion,
+          groups.dataVersion,
+          offsets.dataVersion,
+          offsets.mark,
+          offsets.watchers.changeCount,
+          parts.modes.value,
+          settings.changeCount,
+        ],
       });
       this.#feed = feed;
       topics.onChange(() => feed.changeSoon());
@@ -138,6 +147,8 @@ export class SetRole implements ReplicaRole {
           trustsMaster: true,
         }),
       ],
+      accessSteps: parts.accessCopySteps,
+      hasOwnCommits: () => offsets.hasOwnCommits,
       lacksKeys: async (master) =>
         await lacksCompacted(master, store, topics) || lacksRetained(master, { store, topics }),
       flush: () => {

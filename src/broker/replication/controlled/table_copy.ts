@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A slave's side of `table_feed.ts`: it copies the master's tables at each change, and its progress periodically. */
+/**
+ * A slave's side of `table_feed.ts`: it copies the master's tables at each change, and its progress periodically.
+ * Once it has copied everything from a quiet master, it rests for up to `QUIET_MS`. After any change the master is
+ * not quiet for that long, so the slave can't miss one.
+ */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { successful } from "../../../requests/answer.ts";
 import { MasterApi } from "../../../requests/master_api.ts";
-import { tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
+import { QUIET_MS, tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import type { HeldLock } from "../../clients/queue_locks.ts";
 import type { CopyStep } from "../../state/copy_step.ts";
@@ -28,6 +32,10 @@ export interface TableCopyOptions {
   following: LogFollower;
   /** Called for each master. */
   steps: () => readonly CopyStep[];
+  /** The `steps` that also run during a rest, because they renew the access lease. */
+  accessSteps: readonly CopyStep[];
+  /** Whether consumers have committed offsets here that the master lacks. */
+  hasOwnCommits: () => boolean;
   /** Whether compacted or retained messages that are older than the log have yet to be copied. */
   lacksKeys: (master: MasterApi) => Promise<boolean>;
   /** Makes the copied tables durable. */
@@ -67,28 +75,42 @@ export class TableCopy {
 
   /** No version is reported before the first copy of everything, so a new member is not elected without it. */
   async #copyFrom(master: FollowedMaster): Promise<void> {
-    const { clock, following, flush, lacksKeys } = this.#options;
+    const { clock, following, flush, lacksKeys, accessSteps, hasOwnCommits } = this.#options;
     const isCurrent = () => !this.#isStopped && following.master === master && following.isFollowing;
     const api = MasterApi.at(master.client, master.address);
     const steps = this.#options.steps();
-    const copyOf = (kind: CopyStep["kind"]) =>
-      new MetadataCopy({
-        clock,
-        master: () => isCurrent() ? api : undefined,
-        steps: steps.filter((step) => step.kind === kind),
-      });
-    const tables = copyOf("table");
-    const bulk = copyOf("bulk");
-    const progress = copyOf("progress");
+    const copyOf = (steps: readonly CopyStep[]) =>
+      new MetadataCopy({ clock, master: () => isCurrent() ? api : undefined, steps });
+    const tables = copyOf(steps.filter(({ kind }) => kind === "table"));
+    const bulk = copyOf(steps.filter(({ kind }) => kind === "bulk"));
+    const progressSteps = steps.filter(({ kind }) => kind === "progress");
+    const progress = copyOf(progressSteps);
+    const access = copyOf(accessSteps);
     let copied = { tablesEpoch: -1, tablesVersion: -1 };
+    let restUntilMs = -Infinity;
+    let isResting = false;
     // Users need credentials, and Apache 4.9 has no request modes: without them, a slave still joins the set.
     // A table that could be copied once has only failed for the moment.
     const required = new Set(steps.filter((step) => step.isRequired).map((step) => step.what));
+    const prepareRest = async (askedMs: number) => {
+      if ((await progress.copyAnew()).size === progressSteps.length) restUntilMs = askedMs + QUIET_MS;
+    };
     bulk.start();
-    const timer = clock.every(PROGRESS_MS, () => void progress.copy());
+    const timer = clock.every(PROGRESS_MS, () => {
+      if (!isResting) void progress.copy();
+    });
     while (isCurrent()) {
       try {
-        const { tablesEpoch, tablesVersion = -1, offsetsVersion = -1 } = await this.#report(master, copied);
+        const askedMs = clock.monotonicMs();
+        const offer = await this.#report(master, copied);
+        const { tablesEpoch, tablesVersion = -1, offsetsVersion = -1, isQuiet = false } = offer;
+        const wasResting = isResting;
+        isResting = isQuiet && clock.monotonicMs() < restUntilMs && !hasOwnCommits();
+        if (isResting) {
+          await access.copy();
+          continue;
+        }
+        if (wasResting && !isQuiet) void progress.copy();
         const { hasCaughtUp } = following;
         const done = await tables.copy();
         for (const what of done) required.add(what);
@@ -100,9 +122,12 @@ export class TableCopy {
         if (tablesVersion !== copied.tablesVersion) await flush();
         const isWhole = hasCaughtUp && (copied.tablesVersion >= 0 || !await lacksKeys(api));
         if (hasCaughtUp && !isWhole) void bulk.copy();
-        if (tablesEpoch !== undefined && isWhole) copied = { tablesEpoch, tablesVersion };
-        else await this.#pause(POLL_MS, () => !isCurrent() || following.hasCaughtUp !== hasCaughtUp);
+        if (tablesEpoch !== undefined && isWhole) {
+          copied = { tablesEpoch, tablesVersion };
+          if (isQuiet) void prepareRest(askedMs);
+        } else await this.#pause(POLL_MS, () => !isCurrent() || following.hasCaughtUp !== hasCaughtUp);
       } catch (error) {
+        isResting = false;
         logger.debug("the master's tables can't be copied now: {error}", { error });
         await this.#pause(RETRY_MS, () => !isCurrent());
       }

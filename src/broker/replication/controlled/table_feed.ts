@@ -21,6 +21,7 @@ import { asResponseError } from "../../durability/put_outcome.ts";
 import { HeldRequests } from "../tables/held_requests.ts";
 import type { InSyncSet } from "./in_sync_set.ts";
 import { encodeLocks, RENEWAL_MS } from "./lock_copy.ts";
+import { QuietWatch } from "./quiet_watch.ts";
 
 const HOLD_MS = 2000;
 /** Gathers the topics that clients create by sending. */
@@ -38,12 +39,15 @@ export interface TableFeedOptions {
   locks: Pick<QueueLocks, "held" | "changeCount">;
   epoch: number;
   slaveTimeoutMs: number;
+  /** The versions of the tables and offsets, which also change without an announcement; see `QuietWatch`. */
+  versions: () => readonly unknown[];
 }
 
 export class TableFeed {
   readonly #options: TableFeedOptions;
   /** The waiting requests, by member id. */
   readonly #held: HeldRequests<number>;
+  readonly #quiet: QuietWatch;
   #offsetsVersion = 0;
   /** The last version that changed locks. */
   #locks: { readonly version: number; readonly changeCount: number; body?: Uint8Array };
@@ -55,7 +59,9 @@ export class TableFeed {
 
   constructor(options: TableFeedOptions) {
     this.#options = options;
-    this.#held = new HeldRequests(options.clock, HOLD_MS);
+    const { clock, store, set, versions } = options;
+    this.#held = new HeldRequests(clock, HOLD_MS);
+    this.#quiet = new QuietWatch(clock, () => [store.maxPhysicalOffset, set.tableVersion, ...versions()]);
     this.#locks = { version: 0, changeCount: options.locks.changeCount };
   }
 
@@ -198,11 +204,12 @@ export class TableFeed {
     set.onTablesCopied(memberId, copied);
     const offer = () => {
       const versions = { tablesVersion: set.tableVersion, offsetsVersion: this.#offsetsVersion };
+      const isQuiet = this.#quiet.isQuiet() || undefined;
       const lacksLocks = copied < this.#locks.version;
       if (lacksLocks) this.#locks.body ??= encodeLocks(locks);
       return {
         code: ResponseCode.SUCCESS,
-        fields: tablesOffered.encode({ tablesEpoch: epoch, ...versions }),
+        fields: tablesOffered.encode({ tablesEpoch: epoch, ...versions, isQuiet }),
         body: lacksLocks ? this.#locks.body : undefined,
       };
     };

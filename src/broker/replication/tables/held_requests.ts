@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Holds one request of each slave until the master's tables change, so that the slave copies a change at once. */
 import type { Clock } from "../../../base/loop/clock.ts";
+import { alignedDelayMs } from "../../../base/loop/periodic_tasks.ts";
 import type { Response } from "../../../remoting/command.ts";
 import { LATER, type Request } from "../../../remoting/request.ts";
 
@@ -18,7 +19,7 @@ export class HeldRequests<Slave> {
   /** Answers the slave's earlier request, if one waits. @param response is called when the answer is due */
   hold(slave: Slave, request: Request, response: () => Response): typeof LATER {
     this.answer(slave);
-    const timer = this.#clock.after(this.#holdMs, () => this.answer(slave));
+    const timer = this.#clock.after(alignedDelayMs(this.#clock, this.#holdMs), () => this.answer(slave));
     this.#answers.set(slave, () => {
       timer.cancel();
       request.respond(response());

@@ -59,8 +59,8 @@ test("a master resigns to the fittest member, but only after two looks in a row 
   const { look } = watched();
   const peers = [CROWDED, { ...ROOMY, id: 3 }];
   for (const health of [BROKEN, HEALTHY, BROKEN]) assert.deepEqual(await look(health, peers), []);
-  assert.deepEqual(await look(BROKEN, peers, 999), []);
-  assert.deepEqual(await look(BROKEN, peers, 1), ["hand over", "elect 3 after 5"]);
+  assert.deepEqual(await look(BROKEN, peers, 500), []);
+  assert.deepEqual(await look(BROKEN, peers, 499), ["hand over", "elect 3 after 5"]);
   assert.deepEqual(await look(BROKEN, [CROWDED]), ["hand over", "elect 2 after 5"]);
 });
 

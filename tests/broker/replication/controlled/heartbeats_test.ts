@@ -75,16 +75,30 @@ test("an answered connection stays, with one beat in each interval, and a closed
   beating(async (clock, connections, heartbeats) => {
     const [first] = connections;
     heartbeats.start();
-    for (let count = 0; count < 10; count++) {
-      first.calls[0].answer({ code: 0 });
+    for (let count = 0; count < 12; count++) {
+      first.calls[0]?.answer({ code: 0 });
       await turns(1);
       clock.advance(500);
     }
-    assert.deepEqual([openOf(connections), first.calls.length, first.notifications.length], [[true], 1, 0]);
+    // Every third beat asks for an answer.
+    assert.deepEqual([openOf(connections), first.calls.length, first.notifications.length], [[true], 1, 8]);
     first.close();
     clock.advance(500);
     await turns(1);
     assert.deepEqual(openOf(connections), [false, true]);
+  }));
+
+test("a connection that falls silent is replaced seven intervals after its last answer", () =>
+  beating(async (clock, connections) => {
+    connections[0].calls[0].answer({ code: 0 });
+    const counts = [];
+    for (let count = 0; count < 7; count++) {
+      await turns(1);
+      clock.advance(500);
+      counts.push(connections.length);
+    }
+    assert.deepEqual(counts, [1, 1, 1, 1, 1, 1, 2]);
+    await turns(1);
   }));
 
 test("of several connections without answers, the oldest and the newest stay open", () =>

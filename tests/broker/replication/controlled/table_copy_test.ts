@@ -37,6 +37,8 @@ test("a slave does not confirm a version whose users it failed to copy", async (
       })),
       { what: "users", kind: "table", copy: copyUsers },
     ],
+    accessSteps: [],
+    hasOwnCommits: () => false,
     lacksKeys: async () => false,
     flush() {},
   });

@@ -39,7 +39,9 @@ function newFeed() {
     changeCount: 0,
     held: () => [["group", "queue", "client"]],
   }];
-  const feed = new TableFeed({ clock, set, store, locks, epoch: 7, slaveTimeoutMs: 3000 } as never);
+  const groups = { version: 0 };
+  const versions = () => [groups.version];
+  const feed = new TableFeed({ clock, set, store, locks, versions, epoch: 7, slaveTimeoutMs: 3000 } as never);
   const handled: object[] = [];
   const own: Handler = (request) => (handled.push(request), { code: Number(request.fields.answer ?? 0) });
   const handlers = new Map<number, Handler>();
@@ -56,7 +58,7 @@ function newFeed() {
   };
   const report = (version: number, epoch = 7) =>
     ask(EXCHANGE_BROKER_HA_INFO, { memberId: "2", tablesEpoch: `${epoch}`, tablesVersion: `${version}` });
-  return { feed, set, log, store, locks, handled, ask, report };
+  return { feed, set, groups, log, store, locks, handled, ask, report };
 }
 
 test("a change is confirmed once the slaves have its tables and the log so far, and a failure at once", async () => {
@@ -159,4 +161,18 @@ test("changes that no client waits for are announced together, and none after a 
     ResponseCode.SERVICE_NOT_AVAILABLE,
     2,
   ]);
+});
+
+test("a master is quiet once its log, tables and offsets have not changed for 30 s", async () => {
+  const { feed, set, groups, store, report } = newFeed();
+  const offersUntilQuiet = async () => {
+    for (let count = 0;; count++) {
+      if ((await report(set.tableVersion)(2000))!.fields!.isQuiet === "true") return count;
+    }
+  };
+  assert.deepEqual([await offersUntilQuiet(), await offersUntilQuiet()], [15, 0]);
+  for (const change of [() => store.maxPhysicalOffset++, () => groups.version++, () => feed.changeNow()]) {
+    change();
+    assert.equal(await offersUntilQuiet(), 15);
+  }
 });
