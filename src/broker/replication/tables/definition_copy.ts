@@ -4,7 +4,8 @@
  * since, there or on this slave. Other masters send the whole table whenever its version differs.
  */
 import type { DataVersion } from "../../../protocol/bodies/data_version.ts";
-import type { Changes, MasterApi } from "../../../requests/master_api.ts";
+import type { GroupTable } from "../../../protocol/bodies/subscription_group.ts";
+import type { Changes, MasterApi, TopicTable, Tracking } from "../../../requests/master_api.ts";
 import { Groups } from "../../groups/groups.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { RecentChanges } from "../../state/recent_changes.ts";
@@ -24,93 +25,115 @@ export interface DefinitionTables {
   trustsMaster?: boolean;
 }
 
-/** How far a table is copied. */
-class Bookmark {
-  readonly #own: RecentChanges;
-  #cursor: string | undefined;
-  #ownCount = 0;
-  #askedOwnCount = 0;
+/** What the copy of a table must know of this slave's, and how it reads the master's. */
+interface CopiedTable<Table> {
+  readonly what: string;
+  readonly own: { readonly recentChanges: RecentChanges; readonly dataVersion: DataVersion };
+  /** The slave's rows that somebody has defined. */
+  definedNames(): string[];
+  rowsOf(table: Table): ReadonlyMap<string, unknown>;
+  /** Reads the changes, or without them the version. */
+  readSome(master: MasterApi, changes: Changes | undefined): Promise<Table>;
+  readAll(master: MasterApi): Promise<Table>;
+  /** Whether the answer of `readSome` calls for the whole table, whatever its version. */
+  needsAll?(some: Table): boolean;
+  adopt(table: Table, changedNames: readonly string[] | undefined): void;
+}
 
-  constructor(own: RecentChanges) {
-    this.#own = own;
+/** Copies one table, and remembers how far it has come. */
+class TableCopy<Table extends Tracking & { readonly dataVersion: DataVersion }> {
+  readonly #table: CopiedTable<Table>;
+  readonly #trustsMaster: boolean;
+  #cursor: string | undefined;
+  /** The count of the slave's own changes at the last copy. */
+  #ownCount = 0;
+
+  constructor(table: CopiedTable<Table>, trustsMaster = false) {
+    this.#table = table;
+    this.#trustsMaster = trustsMaster;
+  }
+
+  /** @returns the answer of `readSome`, and that of `readAll` if it was needed */
+  async run(master: MasterApi): Promise<{ some: Table; all: Table | undefined }> {
+    const { own, readSome, readAll, needsAll, adopt } = this.#table;
+    const ownCount = own.recentChanges.count;
+    const some = await readSome(master, this.#changes());
+    const { changedNames, changeCursor, dataVersion } = some;
+    const isOutdated = changedNames === undefined && !dataVersion.equals(own.dataVersion);
+    const all = isOutdated || needsAll?.(some) ? await readAll(master) : undefined;
+    if (all !== undefined) {
+      if (!this.#trustsMaster) this.#requireDeletions(all);
+      adopt(all, undefined);
+    } else if (changedNames !== undefined) adopt(some, changedNames);
+    else return { some, all };
+    // A whole table is read later, so the next copy may repeat some of its changes.
+    this.#cursor = changeCursor;
+    this.#ownCount = ownCount;
+    return { some, all };
   }
 
   /** Undefined if the table must be compared as a whole. */
-  ask(): Changes | undefined {
-    this.#askedOwnCount = this.#own.count;
-    const ownChanges = this.#own.since(this.#ownCount);
+  #changes(): Changes | undefined {
+    const ownChanges = this.#table.own.recentChanges.since(this.#ownCount);
     if (this.#cursor === undefined || ownChanges === undefined || ownChanges.length > MAX_OWN_CHANGES) {
       return undefined;
     }
     return { cursor: this.#cursor, ownChanges };
   }
 
-  /** Call once the answer to `ask` is adopted. */
-  move(cursor: string | undefined): void {
-    this.#cursor = cursor;
-    this.#ownCount = this.#askedOwnCount;
+  /**
+   * If the master has none of the slave's rows, its version must account for their deletion: each deletion
+   * increments it, whereas a lost table restarts at 0.
+   * @throws EmptyMasterError
+   */
+  #requireDeletions(all: Table): void {
+    const { what, own, definedNames, rowsOf } = this.#table;
+    const names = definedNames();
+    if (names.length === 0 || names.some((name) => rowsOf(all).has(name))) return;
+    if (all.dataVersion.counter < own.dataVersion.counter + names.length) throw new EmptyMasterError(what);
   }
 }
 
 export function topicCopier(tables: DefinitionTables): (master: MasterApi) => Promise<void> {
-  const { topics, offsets, deletedTopics, trustsMaster = false } = tables;
-  const bookmark = new Bookmark(topics.recentChanges);
+  const { topics, offsets, deletedTopics, trustsMaster } = tables;
   let deletionCursor: string | undefined;
+  const copy = new TableCopy<TopicTable>({
+    what: "topics",
+    own: topics,
+    definedNames: () => [...topics.table.keys()].filter((topic) => !topics.isSystemTopic(topic)),
+    rowsOf: (table) => table.topics,
+    readSome: (master, changes) => master.someTopics(changes, deletionCursor),
+    readAll: (master) => master.topics(),
+    needsAll: ({ staticTopics }) => staticTopics?.dataVersion.equals(topics.mappings.dataVersion) === false,
+    adopt(table, changedNames) {
+      if (changedNames === undefined) topics.mappings.adopt(table.staticTopics);
+      for (const gone of topics.adopt(table.topics, table.dataVersion, changedNames)) {
+        offsets.removeTopic(gone);
+      }
+    },
+  }, trustsMaster);
   return async (master) => {
-    let table = await master.someTopics(bookmark.ask(), deletionCursor);
-    // A whole table is read later, so the next copy may repeat some of its changes.
-    const cursors = table;
-    const isRemapped = table.staticTopics?.dataVersion.equals(topics.mappings.dataVersion) === false;
-    const isWhole = isRemapped ||
-      (table.changedNames === undefined && !table.dataVersion.equals(topics.dataVersion));
-    if (isWhole) {
-      table = await master.topics();
-      const own = [...topics.table.keys()].filter((topic) => !topics.isSystemTopic(topic));
-      if (!trustsMaster) requireDeletions("topics", own, topics.dataVersion, table.topics, table.dataVersion);
-      topics.mappings.adopt(table.staticTopics);
-    }
-    if (isWhole || table.changedNames !== undefined) {
-      const gone = topics.adopt(table.topics, table.dataVersion, table.changedNames);
-      for (const topic of gone) offsets.removeTopic(topic);
-      bookmark.move(cursors.changeCursor);
-    }
-    if (table.deletionCursor === undefined || table.deletionCursor !== deletionCursor) {
-      deletedTopics.adopt(table.deleted);
-      deletionCursor = cursors.deletionCursor;
+    const { some, all } = await copy.run(master);
+    const latest = all ?? some;
+    if (latest.deletionCursor === undefined || latest.deletionCursor !== deletionCursor) {
+      deletedTopics.adopt(latest.deleted);
+      deletionCursor = some.deletionCursor;
     }
     await deletedTopics.forgetMessages();
   };
 }
 
-export function groupCopier(tables: DefinitionTables): (master: MasterApi) => Promise<void> {
-  const { groups, trustsMaster = false } = tables;
-  const bookmark = new Bookmark(groups.recentChanges);
-  return async (master) => {
-    let table = await master.someGroups(bookmark.ask());
-    const { changedNames, changeCursor } = table;
-    if (changedNames === undefined) {
-      if (table.dataVersion.equals(groups.dataVersion)) return;
-      table = await master.groups();
-      const own = [...groups.table.groups.keys()].filter((group) => !Groups.isBuiltIn(group));
-      if (!trustsMaster) requireDeletions("groups", own, groups.dataVersion, table.groups, table.dataVersion);
-    }
-    groups.adopt(table, changedNames);
-    bookmark.move(changeCursor);
-  };
-}
-
-/**
- * If the master has none of the local entries, its version must account for their deletion: each deletion
- * increments it, whereas a lost table restarts at 0.
- * @throws EmptyMasterError
- */
-function requireDeletions(
-  what: string,
-  own: readonly string[],
-  ownVersion: DataVersion,
-  atMaster: ReadonlyMap<string, unknown>,
-  { counter }: DataVersion,
-): void {
-  if (own.length === 0 || own.some((name) => atMaster.has(name))) return;
-  if (counter < ownVersion.counter + own.length) throw new EmptyMasterError(what);
+export function groupCopier(
+  { groups, trustsMaster }: DefinitionTables,
+): (master: MasterApi) => Promise<void> {
+  const copy = new TableCopy<GroupTable & Tracking>({
+    what: "groups",
+    own: groups,
+    definedNames: () => [...groups.table.groups.keys()].filter((group) => !Groups.isBuiltIn(group)),
+    rowsOf: (table) => table.groups,
+    readSome: (master, changes) => master.someGroups(changes),
+    readAll: (master) => master.groups(),
+    adopt: (table, changedNames) => groups.adopt(table, changedNames),
+  }, trustsMaster);
+  return async (master) => void await copy.run(master);
 }
