@@ -3,18 +3,16 @@
 import assert from "node:assert/strict";
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { accessControlKeys } from "./closed_broker.ts";
+import { accessControlKeys, catalogKeys, INNER } from "./closed_broker.ts";
 import { Driver } from "./driver.ts";
 import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
-const INNER = { accessKey: "inner", secretKey: "password-of-inner" };
 const ADMIN = { username: "operator", password: "password-of-operator" };
 const COMMON = {
   bindAddress: "127.0.0.1",
-  catalogSet: "broker-a",
+  ...catalogKeys("broker-a"),
   initAuthenticationUser: JSON.stringify(ADMIN),
-  innerClientAuthenticationCredentials: JSON.stringify(INNER),
 };
 const OPTIONS = { needs: ["5.5.0"], onlyRmq: true, isLong: true } as const;
 

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The requests that the RocketMQ Dashboard makes of name server and broker, page by page: `rmq` answers them as Apache
- * 5.5.0 does. DASHBOARD_PRINT=1 prints all answers.
+ * 5.5.0 does, although it has a catalog. DASHBOARD_PRINT=1 prints all answers.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
 import type { Child } from "./child.ts";
+import { catalogKeys, INNER } from "./closed_broker.ts";
 import { Driver, type Held, type Result } from "./driver.ts";
 import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
 import { interopTest, lazily } from "./suite.ts";
@@ -22,10 +23,19 @@ const ID = /[0-9A-F]{32,}/;
 
 /** `Apache's keys are all there`: more of them do no harm. */
 const KEYS = new Set(["runtime statistics", "broker configuration"]);
-/** Apache fails these unless its store of users is configured. */
-const OF_USERS = new Set(["users", "rules", "make a user", "make a rule"]);
-/** One holds secrets, one has no value unless it is set; topics of a store that is not here. */
-const HIDDEN = /metricsGrpcExporterHeader|inSyncReplicas|RMQ_SYS_ROCKSDB_TRANS_/;
+/** The answers of `rmq`. Apache fails these unless its store of users is configured. */
+const OF_USERS = new Map([
+  ["users", /"username":"inner"/],
+  ["rules", /^(\[\]|null)$/],
+  ["make a user", /^"made"$/],
+  ["make a rule", /^"made"$/],
+  ["change a user", /^"disable"$/],
+  ["change a rule", /^\["Sub"\]$/],
+  ["delete a rule", /^(\[\]|null)$/],
+  ["delete a user", /^(\[\]|null)$/],
+]);
+/** One holds secrets, one has no value unless it is set; topics of a store that is not here; the catalog's marks. */
+const HIDDEN = /metricsGrpcExporterHeader|inSyncReplicas|RMQ_SYS_ROCKSDB_TRANS_|^catalog(Id|Revision)"/;
 
 interface World {
   readonly workspace: Workspace;
@@ -39,7 +49,7 @@ interface World {
 async function look(make: Make, driver: Driver, workspace: Workspace, servers: Child[]) {
   const nameServer = await startNameServer(make, workspace);
   const namesrv = nameServer.address;
-  const properties = { traceTopicEnable: true };
+  const properties = { traceTopicEnable: true, ...make === "rmq" && catalogKeys(BROKER) };
   const site = await newBrokerSite(workspace, { name: BROKER, cluster: CLUSTER, namesrv, properties });
   servers.push(await startBroker(make, site, workspace), nameServer.child);
   const common = { namesrv, topic: TOPIC, group: GROUP };
@@ -67,6 +77,7 @@ async function look(make: Make, driver: Driver, workspace: Workspace, servers: C
     const tracedId = await tracedMessage(driver, namesrv);
     const result = await driver.mustRun("DashboardPages", {
       ...common,
+      ...INNER,
       cluster: CLUSTER,
       broker: site.address,
       deadGroup: DEAD_GROUP,
@@ -125,7 +136,7 @@ function check(name: string, { rmq, apache }: World): void {
   const said = rmq.get(name);
   const wanted = apache.get(name);
   assert.ok(said !== undefined && wanted !== undefined, `${name} was not asked`);
-  if (OF_USERS.has(name)) return assert.doesNotMatch(said, /^failed|refused/);
+  if (OF_USERS.has(name)) return assert.match(said, OF_USERS.get(name)!);
   assert.doesNotMatch(wanted, /^failed (?!java.lang.IllegalStateException: no such message)/);
   const parts = partsOf(said);
   const wantedParts = partsOf(wanted);
@@ -197,7 +208,7 @@ const PAGES: readonly (readonly [page: string, calls: readonly string[]])[] = [
     ...["route of dead letters", "route of no dead letters", "dead letters", "dead letter by id"],
     "resend a dead letter",
   ]],
-  ["access control", [...OF_USERS]],
+  ["access control", [...OF_USERS.keys()]],
 ];
 
 for (const [page, calls] of PAGES) {

@@ -2,7 +2,7 @@
 /**
  * Every sub-command of the stock mqadmin that makes sense on a live cluster, given to `rmq` and to Apache 5.5.0 in
  * turn: both make it print the same. The tool of 4.9.7 runs against `rmq`. With RMQ_LONG=1 it is compared with
- * the servers of its own release, and so is that of 5.4.0.
+ * the servers of its own release, and so is that of 5.4.0. The broker for the tool of 5.5.0 has a catalog.
  *
  * One JVM runs the tool of a version, as its start costs more than most commands. MQADMIN_PRINT=1 prints all answers.
  */
@@ -13,6 +13,7 @@ import process from "node:process";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import type { ApacheVersion } from "./apache.ts";
 import type { Child } from "./child.ts";
+import { catalogKeys } from "./closed_broker.ts";
 import { Driver, type Held } from "./driver.ts";
 import {
   BROKER,
@@ -72,7 +73,8 @@ interface Cluster {
 async function startCluster(make: Make, driver: Driver, workspace: Workspace): Promise<Cluster> {
   const nameServer = await startNameServer(make, workspace);
   const namesrv = nameServer.address;
-  const site = await newBrokerSite(workspace, { name: BROKER, cluster: CLUSTER, namesrv });
+  const properties = make === "rmq" && driver.version === "5.5.0" ? catalogKeys(BROKER) : {};
+  const site = await newBrokerSite(workspace, { name: BROKER, cluster: CLUSTER, namesrv, properties });
   const broker = await startBroker(make, site, workspace);
   const common = { namesrv, topic: TOPIC, group: GROUP };
   await driver.mustRun("AwaitQueues", { ...common, topic: BROKER, count: 1 });

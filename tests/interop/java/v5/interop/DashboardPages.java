@@ -54,7 +54,7 @@ public final class DashboardPages implements Scenario {
         this.run = run;
         cluster = run.text("cluster");
         broker = run.text("broker");
-        admin = run.configure(new DefaultMQAdminExt("dashboard", 30_000));
+        admin = run.configure(new DefaultMQAdminExt(run.hook(), 30_000));
         admin.setVipChannelEnabled(true);
         run.atEnd(admin::shutdown);
         admin.start();
@@ -197,6 +197,22 @@ public final class DashboardPages implements Scenario {
         call("make a rule", () -> {
             admin.createAcl(broker, AclInfo.of("User:alice", List.of("Topic:x"), List.of("Pub"), null, "Allow"));
             return "made";
+        });
+        call("change a user", () -> {
+            admin.updateUser(broker, "alice", "another", "Normal", "disable");
+            return admin.getUser(broker, "alice").getUserStatus();
+        });
+        call("change a rule", () -> {
+            admin.updateAcl(broker, AclInfo.of("User:alice", List.of("Topic:x"), List.of("Sub"), null, "Allow"));
+            return admin.getAcl(broker, "User:alice").getPolicies().get(0).getEntries().get(0).getActions();
+        });
+        call("delete a rule", () -> {
+            admin.deleteAcl(broker, "User:alice", "Topic:x");
+            return admin.listAcl(broker, "alice", "");
+        });
+        call("delete a user", () -> {
+            admin.deleteUser(broker, "alice");
+            return admin.listUser(broker, "alice");
         });
     }
 
