@@ -16,6 +16,7 @@ import {
   WHOLE_CLUSTER,
 } from "./ailments.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
+import { nameServerAt } from "./parcels.ts";
 import { titleOf } from "./servers.ts";
 import { addressAt, type Site } from "./site.ts";
 
@@ -55,13 +56,22 @@ export class RunningCluster {
     }, onWait);
   }
 
-  /** Waits until the name servers list a slave of a classic set, where its master looks for it. */
+  /**
+   * Waits until a name server lists a slave of a classic set, where its master looks for it. Any name server will do:
+   * a slave registers with a new one only once it has restarted.
+   */
   untilSlave(set: BrokerSet, hosts: readonly string[], onWait?: OnWait): Promise<void> {
+    const { site, cluster } = this;
+    const { nameServers, ports } = site.description;
+    const listedAt = (host: string) =>
+      nameServerAt(cluster, addressAt(site, host, ports.nameServer)).clusterInfo()
+        .then(
+          ({ brokerAddrTable }) => [...brokerAddrTable.get(set.name)?.brokerAddrs.values() ?? []],
+          () => [],
+        );
     return this.until(async () => {
-      const members = await this.cluster.asking().brokers({ broker: set.name });
-      const missing = hosts.find((host) =>
-        !members.some(({ address }) => isAt(this.site, set, host, address))
-      );
+      const listed = (await Promise.all(this.presentHosts({ hosts: nameServers }).map(listedAt))).flat();
+      const missing = hosts.find((host) => !listed.some((address) => isAt(site, set, host, address)));
       if (missing !== undefined) throw new Error(`${set.name} on ${missing} has not registered`);
     }, onWait);
   }
