@@ -3,9 +3,11 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { Cluster } from "../../../../src/admin/cluster.ts";
 import { readDescription } from "../../../../src/cli/admin/deployment/description.ts";
+import { noteUnfinished } from "../../../../src/cli/admin/deployment/journal.ts";
 import { certificatesIn } from "../../../../src/cli/admin/deployment/secrets.ts";
-import { onDeployed, onEmptyHosts, type World } from "./world.ts";
+import { onDeployed, onEmptyHosts, replace, type World } from "./world.ts";
 
 const HOSTS = ["a", "b", "c"];
 const ALL = ["broker-a", "etcd", "namesrv"];
@@ -428,3 +430,145 @@ onDeployed("fetch rebuilds a lost folder, and keeps what it replaces", async (wo
   await world.ok("deploy");
   assert.deepEqual(world.events, []);
 });
+
+const PAIRS = "--hosts a,b --layout 2m-2s-sync";
+
+onDeployed(
+  "replace moves a fixed master, and a host that has lost a server is not waited for",
+  async (world) => {
+    world.machine("a").running.delete("namesrv");
+    await world.ok("replace", "a", "c", "--wait", "5s");
+    assert.deepEqual([world.runningOn("a"), world.runningOn("c")], [[], ["broker-a", "broker-b", "namesrv"]]);
+    assert.match(world.machine("b").files.config.get("deployed.txt")!, /fixed master of broker-a on c/);
+  },
+  PAIRS,
+);
+
+onDeployed(
+  "replace risks nothing if the new machine has the stores, and changes no other commitment",
+  async (world) => {
+    world.machine("a").isUp = false;
+    assert.match(await world.fails("replace", "a", "c", "--dry-run"), /broker-a loses all its messages/);
+    assert.match(
+      (await world.ok("replace", "a", "c", "--dry-run", "--accept-loss")).out,
+      /\nbroker-a loses all/,
+    );
+    world.machine("c").stores.add("broker-a");
+    assert.doesNotMatch((await world.ok("replace", "a", "c", "--dry-run")).out, /loses/);
+
+    noteUnfinished(world.folder.path, { command: "rotate", operand: "secrets", values: {} });
+    await world.ok("replace", "a", "c", "--dry-run");
+    world.folder.edit("sets.1.port", 20911);
+    assert.match(await world.fails("replace", "a", "c"), /b: it was deployed with "broker-b on port 10921"/);
+    noteUnfinished(world.folder.path, { command: "restore", values: {} });
+    for (const [command, ...args] of [["replace", "a", "c"], ["restart"], ["fetch"], ["deploy"]]) {
+      assert.match(await world.fails(command, ...args), /cluster restore .* was begun/);
+    }
+  },
+  "--hosts a,b --layout 2m-noslave",
+);
+
+onDeployed(
+  "remove takes a classic set away with its fixed master, and names a member that can't be stopped",
+  async (world) => {
+    world.machine("b").isUp = false;
+    assert.match(await world.fails("remove", "broker-a"), /broker-a: its member on b can't be stopped/);
+    world.machine("b").isUp = true;
+    const undo = replace(Cluster, "masters", async () => []);
+    assert.match(
+      await world.fails("remove", "broker-a").finally(undo),
+      /^[^\n]*broker-a: it has no master[^\n]*\n *To remove it anyway/,
+    );
+    const { out, err } = await world.ok("remove", "broker-a", "--accept-loss");
+    assert.deepEqual([world.events, world.runningOn("b")], [[
+      "a: stop the master broker-a",
+      "b: stop broker-a",
+    ], ["broker-b", "namesrv"]]);
+    assert.doesNotMatch(out + err, /which cluster\.yml lacks/);
+    assert.deepEqual(readDescription(world.folder.path).sets.map(({ name }) => name), ["broker-b"]);
+  },
+  PAIRS,
+);
+
+onEmptyHosts("a removed set that keeps the catalog leaves it to the first other set", async (world) => {
+  world.folder.edit("catalogSet", "broker-a");
+  await world.ok("deploy", ...world.executable("0.3.0"));
+  await world.ok("remove", "broker-a", "--accept-loss");
+  assert.equal(readDescription(world.folder.path).catalogSet, "broker-b");
+  assert.match(world.machine("a").running.get("broker-b")!.configuration, /catalogSet=broker-b/);
+}, PAIRS);
+
+onDeployed(
+  "a rotation of authorities goes on without a host, and repeats no step that it has finished",
+  async (world) => {
+    await world.ok("rotate", "authority");
+    const next = world.folder.read("secrets/ca.next.pem");
+    world.folder.edit("brokerSettings.fileReservedTime", 100);
+    assert.doesNotMatch((await world.ok("rotate", "authority")).out, /The password of admin/);
+    assert.equal(world.folder.read("secrets/ca.next.pem"), next);
+    world.machine("b").isUp = false;
+    const { out, err } = await world.ok("rotate", "authority", "--finish", "--dry-run");
+    assert.match(out + err, /^give every host new keys[^]*warning: b does not answer\. It can't serve until/);
+  },
+  PAIRS,
+);
+
+onDeployed("destroy ends an unfinished restore only if it deletes the data", async (world) => {
+  const remains = async (command: string, ...args: string[]) => {
+    noteUnfinished(world.folder.path, { command, values: {} });
+    const { out } = await world.ok("destroy", ...args);
+    assert.equal(out.includes("delete /var/lib/rmq/prod"), args.length > 0);
+    return isUnfinished(world);
+  };
+  assert.match((await world.run("destroy", [])).err, /Destroy prod\?/);
+  assert.deepEqual([
+    await remains("restore"),
+    await remains("rotate", "--delete-data"),
+    await remains("restore", "--delete-data"),
+  ], [true, true, false]);
+}, PAIRS);
+
+onDeployed(
+  "restore without a time takes everything, and leaves a mark until it has finished",
+  async (world) => {
+    world.folder.edit("backup", { location: "/backups" });
+    assert.deepEqual((await world.ok("backup")).out.match(/^\S+ on \w/gm), [
+      "broker-a on a",
+      "broker-b on b",
+    ]);
+    await world.ok("destroy", "--delete-data");
+    world.interruptsAt = /^a: start/;
+    await world.fails("restore");
+    assert.deepEqual([world.events.slice(0, 2), isUnfinished(world)], [[
+      "a: store restore /backups/broker-a /var/lib/rmq/prod/broker-a",
+      "b: store restore /backups/broker-b /var/lib/rmq/prod/broker-b",
+    ], true]);
+  },
+  PAIRS,
+);
+
+onDeployed("fetch keeps the keys that fit their authorities, and sets another one aside", async (world) => {
+  const { folder } = world;
+  const { out, err } = await world.ok("fetch");
+  assert.doesNotMatch(out + err, /replace|warning/);
+  const other = folder.read("secrets/etcd-ca.key");
+  writeFileSync(join(folder.path, "secrets/ca.key"), other);
+  rmSync(join(folder.path, "revision"));
+  assert.match(
+    (await world.ok("fetch", "a", "--directory", "/etc/rmq/prod")).err,
+    /^warning: .*\/ca\.key is missing.*\n$/,
+  );
+  assert.deepEqual([folder.read("secrets/ca.key.bak"), existsSync(join(folder.path, "secrets/ca.key"))], [
+    other,
+    false,
+  ]);
+  folder.edit("brokerSettings.fileReservedTime", 100);
+  await world.ok("deploy", "--dry-run");
+}, PAIRS);
+
+onDeployed("upgrade finishes on hosts that have switched", async (world) => {
+  world.machine("b").files.config.set("namesrv.needs-restart", "");
+  const { out } = await world.ok("upgrade", ...world.executable("0.3.0"));
+  assert.match(out, /which is 0\.3\.0:\n {2}b, from 0\.3\.0: namesrv\n/);
+  assert.deepEqual(world.events, ["b: restart namesrv"]);
+}, PAIRS);

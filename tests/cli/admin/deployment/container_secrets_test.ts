@@ -47,3 +47,34 @@ test(
     assert.match((await folder.run(...command)).err, /inner\.secret is missing/);
   }),
 );
+
+test(
+  "each container of a platform has its name in the certificates, which end with a year",
+  inFolder(async (folder) => {
+    assert.match(
+      (await folder.run("cluster", "secrets", folder.path, "swarm")).err,
+      /compose or kubernetes, not swarm/,
+    );
+    const out = await folder.ok("cluster", "secrets", folder.path, "compose", "--names", "lb,namesrv-1");
+    assert.match(
+      out,
+      /^For the containers +.*mounted\nAuthority +.*ca\.pem\nUser +admin, .*admin\.secret\n$/,
+    );
+    const [server, etcd] = ["server", "etcd"].map((stem) =>
+      new X509Certificate(folder.read(`mounted/${stem}.pem`))
+    );
+    const namesOf = (...stems: string[]) =>
+      stems.flatMap((stem) => [1, 2, 3].map((number) => `DNS:${stem}-${number}`)).join(", ");
+    assert.deepEqual([server.subjectAltName, etcd.subjectAltName], [
+      `${namesOf("namesrv", "broker-a")}, DNS:lb`,
+      namesOf("etcd"),
+    ]);
+    assert.equal(Date.parse(server.validTo), Date.UTC(new Date().getUTCFullYear() + 3, 0));
+    for (const name of ["secrets", "mounted"]) {
+      assert.equal(statSync(join(folder.path, name)).mode & 0o777, 0o700);
+    }
+    assert.ok(
+      folder.read("mounted/accounts.properties").includes(`"${folder.read("secrets/inner.secret").trim()}"`),
+    );
+  }),
+);

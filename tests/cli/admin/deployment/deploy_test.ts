@@ -435,3 +435,52 @@ onEmptyHosts("a new home of the catalog restarts before all other servers", asyn
   assert.deepEqual(restarted, ["broker-b", "namesrv", "broker-a"].flatMap((name) => [name, name, name]));
   assert.doesNotMatch((await world.ok("deploy")).out, /Moving the catalog/);
 }, "--hosts a,b,c,d");
+
+onDeployed("a server gets its own files only when it restarts", async (world) => {
+  setHours(world, 100);
+  world.interruptsAt = /^b: restart broker-a/;
+  assert.match(await world.fails("deploy"), /b has gone back/);
+  for (const host of ["a", "b"]) {
+    for (const set of ["broker-a", "broker-b"]) {
+      assert.match(world.machine(host).files.config.get(`${set}.properties`)!, /fileReservedTime=72/);
+    }
+  }
+  assert.deepEqual([revisionOn(world, "a").number, world.folder.read("revision").match(/^\d+/gm)], [2, [
+    "2",
+  ]]);
+}, PAIRS);
+
+onDeployed(
+  "a server that was interrupted in its first start is repaired, although none of its kind answers",
+  async (world) => {
+    for (const host of ["a", "b"]) {
+      const { running, files } = world.machine(host);
+      running.set("broker-a", { ...running.get("broker-a")!, configuration: "listenPort=1\nnamesrvAddr=x" });
+      files.config.set("broker-a.needs-restart", "");
+    }
+    assert.match(await world.fails("deploy", "--wait", "0s"), /not whole after 0 s/);
+    assert.deepEqual(world.events, [], "this machine may be the one that is cut off");
+    for (const host of ["a", "b"]) world.machine(host).files.config.set("broker-a.needs-proof", "");
+    await world.ok("deploy", "--wait", "1s");
+    assert.deepEqual([world.events.length, world.marksOn("a")], [2, []]);
+  },
+  PAIRS,
+);
+
+onDeployed("--accept-loss on a whole cluster changes nothing", async (world) => {
+  const { out, err } = await world.ok("deploy", "--accept-loss");
+  assert.deepEqual([world.events, err], [[], ""]);
+  assert.doesNotMatch(out, /goes on with|Starting|Copying|undefined/);
+});
+
+onEmptyHosts(
+  "hosts whose cores all have a broker get no advice, and a deployment saves its context",
+  async (world) => {
+    rmSync(join(world.folder.home, ".config"), { recursive: true, force: true });
+    const { out } = await world.ok("deploy", ...world.executable("0.3.0"));
+    assert.match(out, /^Copying rmq to a\n[^]*^Starting namesrv, broker-a, /m);
+    assert.match(out, /\nCommands +rmq doctor --context prod\n$/);
+    assert.match(await world.folder.ok("context", "list"), /^prod /m);
+  },
+  "--hosts a,b --layout 2m-noslave --brokers-per-host 6",
+);

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readContexts } from "../../../../src/cli/admin/contexts.ts";
 import { accessFacts, saveContext } from "../../../../src/cli/admin/deployment/administrator.ts";
-import { portsOf } from "../../../../src/cli/admin/deployment/description.ts";
+import { addressOf, portsOf } from "../../../../src/cli/admin/deployment/description.ts";
 import type { HostState } from "../../../../src/cli/admin/deployment/host_state.ts";
-import { newSets, unusedSet } from "../../../../src/cli/admin/deployment/placement.ts";
+import { filledHosts, newSets, unusedSet } from "../../../../src/cli/admin/deployment/placement.ts";
 import { isRecentEtcd } from "../../../../src/cli/admin/deployment/programs.ts";
 import { stakesOf } from "../../../../src/cli/admin/deployment/refusals.ts";
 import { removalOf } from "../../../../src/cli/admin/deployment/remove.ts";
@@ -268,3 +268,41 @@ test(
     );
   }),
 );
+
+test("names, hosts and paths are checked from their first character to their last", () => {
+  const refused = [
+    { name: "a.b" },
+    { name: ".ab" },
+    { backup: { location: "x/s3:" } },
+    { etcd: { endpoints: [] } },
+    { sets: [] },
+    { nameServers: [] },
+    { sets: [{ ...SET, port: 65_535 }] },
+  ];
+  for (const changes of refused) assert.throws(() => siteWith(changes), /the test: \S+ must/);
+  assert.throws(() => siteWith({ etcd: { endpoints: ["\nhttp://e"] } }), /must be one line/);
+  const longest = `${"x.".repeat(99)}xx`;
+  siteWith({ certificateNames: ["a-b.example", longest], backup: { location: "/backups" } });
+  assert.deepEqual(["mq1", "10.0.0.1", "fd00::1"].map((host) => addressOf(host, 1)), [
+    "mq1:1",
+    "10.0.0.1:1",
+    "[fd00::1]:1",
+  ]);
+  assert.deepEqual(["13.4.0", "3.100.0", "40.0"].filter(isRecentEtcd), []);
+});
+
+test("a set keeps all the hosts that were chosen for it, and gets the least busy ones beside them", () => {
+  const hosts = [...HOSTS, "d"];
+  assert.deepEqual(filledHosts("2m-2s-sync", hosts, [], ["c", "b", "a"]), ["c", "b", "a"]);
+  assert.deepEqual(filledHosts("2m-2s-sync", hosts, [SET], ["c"]), ["c", "d"]);
+  assert.deepEqual(filledHosts("2m-2s-sync", HOSTS, [{ ...SET, hosts: ["a", "b"] }], []), ["c", "a"]);
+});
+
+test("only whole units are stopped, and a set's backup is not taken for a set named backup", () => {
+  const order = ["a.backup.timer", "a.backup.service", "namesrv-b.service", "namesrv.service", "etcd.service"]
+    .map((name) => `rmq-prod.${name}`);
+  for (const units of [order, order.toReversed()]) {
+    const systemd = new Map([...units, "rmq-prod.a.timer.new"].map((name) => [name, ""]));
+    assert.deepEqual(unitsInStopOrder({ files: { systemd } } as unknown as HostState), order);
+  }
+});

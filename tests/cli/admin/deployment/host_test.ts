@@ -20,6 +20,7 @@ import { inspect } from "../../../../src/cli/admin/deployment/host_state.ts";
 import { digestOf, type Program } from "../../../../src/cli/admin/deployment/programs.ts";
 import { serversOn } from "../../../../src/cli/admin/deployment/servers.ts";
 import type { Ssh } from "../../../../src/cli/admin/deployment/ssh.ts";
+import { RESTORE_MARK } from "../../../../src/store/checkpoint/store_contents.ts";
 import { siteWith } from "./sites.ts";
 
 const [CONFIG, DATA, UNITS, RMQ] = [
@@ -351,3 +352,65 @@ test("an inspection reads ports, and a clock that is ahead or behind", async () 
     ]);
   }
 });
+
+test("a step with nothing to do opens no connection", async () => {
+  const host = new Host(site, "a", { run: () => assert.fail("connected") } as unknown as Ssh);
+  await host.mark("users", []);
+  await host.unmark("users", []);
+  await host.install([]);
+  await host.stop([]);
+  await host.deleteFiles([]);
+  await host.removeUnits([]);
+  await host.startTimers([], []);
+});
+
+onHost("only the named files are deleted, and an emptied configuration directory goes too", async (root) => {
+  for (const name of ["east.mirror.json", "east.mirror.key", "ca.pem"]) root.write(`${CONFIG}/${name}`);
+  await root.host.deleteFiles(["east.mirror.json", "east.mirror.key", "missing"]);
+  assert.deepEqual(root.list(CONFIG), ["ca.pem"]);
+  await root.host.deleteConfiguration();
+  assert.equal(root.list(CONFIG), undefined);
+});
+
+onHost(
+  "a staged copy that is a hard link to the running executable is removed before the upload",
+  async (root) => {
+    root.write(`${RMQ}.new`);
+    root.ssh.upload = () => Promise.reject(new Error("the connection was lost"));
+    await assert.rejects(root.host.stage(programThat("")), /was lost/);
+    assert.deepEqual(root.list("/usr/local/bin"), []);
+  },
+);
+
+onHost(
+  "a removed broker loses its backup timer first, and etcd stops before its data moves",
+  async (root) => {
+    const units = ["rmq-prod.broker-a.backup.timer", unitOf("broker-a.backup"), unitOf("broker-a")];
+    for (const unit of [...units, unitOf("etcd")]) root.write(`${UNITS}/${unit}`);
+    await root.host.removeBroker(broker);
+    await root.host.resetEtcd(etcd);
+    assert.deepEqual(root.calls(), [
+      ...units.map((unit) => `systemctl disable --quiet --now ${unit}`),
+      "systemctl daemon-reload",
+      `systemctl reset-failed ${units.join(" ")}`,
+      `systemctl stop ${unitOf("etcd")}`,
+    ]);
+  },
+);
+
+onHost(
+  "an inspection finds a store that is being restored, and looks for no bucket on the disk",
+  async (root) => {
+    root.write(`${DATA}/broker-a/${RESTORE_MARK}`);
+    root.write(`${DATA}/broker-a/owner`, "rmq");
+    const s3 = { location: "s3://bucket/x", endpoint: "https://s3.example", credentialsFile: "keys" };
+    for (const described of [siteWith(), siteWith({ backup: s3 })]) {
+      const { withPartialStore, withForeignStore, lacksBackupLocation } = await inspect(
+        root.ssh,
+        described,
+        "a",
+      );
+      assert.deepEqual([withPartialStore, withForeignStore, lacksBackupLocation], [["broker-a"], [], false]);
+    }
+  },
+);

@@ -330,3 +330,75 @@ test(
     assert.deepEqual(hardening.filter((line) => !lines.includes(line)), []);
   }),
 );
+
+test(
+  "init shows the sets and the next steps, and later what it has written and deleted",
+  inFolder(async (folder) => {
+    const first = await folder.init("--hosts", "a,b", "--layout", "2m-noslave");
+    assert.match(
+      first,
+      /^Wrote .*cluster\.yml, and from it .*hosts\.\n\nSET +PORT +MASTER +SLAVES\nbroker-a +10911 +a +-\nbroker-b +10921 +b +-\n\nBack up .*\nTry it here .*\nDeploy it .*\n$/,
+    );
+    assert.match(
+      folder.read("cluster.yml"),
+      /^hosts: \[a, b\]\nnameServers: \[a, b\]\nsets:\n {2}- name: broker-a\n {4}hosts: \[a\]\n/m,
+    );
+    const { catalogSet, brokerSettings, certificatesValidUntil } = readDescription(folder.path);
+    assert.deepEqual([catalogSet, brokerSettings], [undefined, {
+      flushDiskType: "ASYNC_FLUSH",
+      fileReservedTime: "72",
+    }]);
+    assert.equal(Math.round((Date.parse(certificatesValidUntil) - Date.now()) / 86_400_000 / 365), 2);
+    assert.deepEqual(parse(folder.read("prometheus.yml")).scrape_configs, [
+      { job_name: "rocketmq", static_configs: [{ targets: ["a:5557", "b:5567"] }] },
+    ]);
+
+    assert.match(folder.read(".gitignore"), /^secrets\/$/m);
+    writeFileSync(join(folder.path, ".gitignore"), "the operator's");
+    writeFileSync(join(folder.path, "hosts/a/config/ca"), "its name begins like that of a generated file");
+    const second = await folder.init("--layout", "2m-noslave");
+    assert.match(second, /^Deleted .*hosts\/a\/config\/ca\n\nSET/);
+    assert.equal(folder.read(".gitignore"), "the operator's");
+    assert.match(await folder.init("--brokers-per-host", "2"), /^Wrote .*cluster\.yml\nWrote /);
+  }),
+);
+
+test(
+  "a new cluster with failover has a catalog, three name servers, and time for clients to leave a master",
+  inFolder(async (folder) => {
+    assert.match(await folder.init("--hosts", "a,b,c,d"), /\nbroker-a +10911 +a +b, c\n/);
+    const { catalogSet, nameServers, brokerSettings } = readDescription(folder.path);
+    assert.deepEqual([catalogSet, nameServers, brokerSettings.shutdownForwardTime], ["broker-a", [
+      "a",
+      "b",
+      "c",
+    ], "35000"]);
+    assert.deepEqual(
+      [...folder.files().keys()].filter((path) => /^hosts\/d\/.*(etcd|cluster-ca|backup)/.test(path)),
+      [],
+    );
+    assert.equal(statSync(join(folder.path, "ca.pem")).mode & 0o040, 0o040, "clients read the authority");
+    folder.edit("certificateNames", ["mq.example.com"]);
+    assert.deepEqual(
+      (await folder.changedBy(() => folder.init())).filter((path) => !path.endsWith("server.pem")),
+      [],
+    );
+    folder.edit("hosts", ["a", "b", "c", "d", "e"]);
+    assert.match(await folder.initFails(), /e has no server/);
+  }),
+);
+
+test(
+  "a trial gets no units, and a folder that has lost all its secrets gets no new ones",
+  inFolder(async (folder) => {
+    await folder.init("--hosts", "a,b", "--layout", "2m-noslave");
+    const { files } = await generate(localSite(folder.path, readDescription(folder.path), 19_000));
+    assert.deepEqual([...files.keys()].filter((path) => /systemd|gitignore/.test(path)), []);
+    for (const path of ["secrets", "hosts"]) rmSync(join(folder.path, path), { recursive: true });
+    assert.match(await folder.initFails(), /admin\.secret is missing/);
+    writeFileSync(join(folder.path, "cluster.yml"), "name: [");
+    assert.match(await folder.initFails(), /cluster\.yml: .*line 1/);
+    rmSync(join(folder.path, "cluster.yml"));
+    assert.match((await folder.run("cluster", "deploy", folder.path)).err, /cluster\.yml does not exist/);
+  }),
+);

@@ -5,8 +5,8 @@ import { cpSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { test } from "node:test";
 import { replaceFile } from "../../../../src/base/os/replace_file.ts";
-import { unusedCoresAdvice } from "../../../../src/cli/admin/deployment/cores.ts";
 import { restoreTargets } from "../../../../src/cli/admin/deployment/backup.ts";
+import { unusedCoresAdvice } from "../../../../src/cli/admin/deployment/cores.ts";
 import { describedIn } from "../../../../src/cli/admin/deployment/deployment.ts";
 import { folderFiles } from "../../../../src/cli/admin/deployment/fetch.ts";
 import { generate } from "../../../../src/cli/admin/deployment/generate.ts";
@@ -23,6 +23,7 @@ import {
 } from "../../../../src/cli/admin/deployment/revision.ts";
 import { isCertificateOf } from "../../../../src/cli/admin/deployment/secrets.ts";
 import { serversOf, serversOn, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
+import { unitNameOf } from "../../../../src/cli/admin/deployment/units.ts";
 import { upgradeSteps } from "../../../../src/cli/admin/deployment/upgrade.ts";
 import { requireNoDowngrade } from "../../../../src/cli/admin/deployment/versions.ts";
 import { type Folder, inFolder } from "./folder.ts";
@@ -443,3 +444,185 @@ test("a deployment names the cores that no broker uses, if every host has some",
   assert.match(adviceFor(8, 6, 1)!, /at least 6 cores.*rmq cluster init prod --brokers-per-host 4/);
   assert.equal(adviceFor(8, 3), undefined);
 });
+
+/** The files of a host, with further empty ones. */
+function filesWith(survey: Survey, host: string, more: { config?: string[]; systemd?: string[] }) {
+  const { files } = survey.states.get(host)!;
+  const [config, systemd] = (["config", "systemd"] as const).map((place) =>
+    new Map([...files[place], ...(more[place] ?? []).map((name) => [name, ""] as const)])
+  );
+  return { files: { config, systemd } };
+}
+
+withCluster("only the servers of a new host or a new set count as added", async (folder, survey) => {
+  const addedWith = async (hosts: Survey) =>
+    (await plan(folder, hosts)).hosts.flatMap(({ added }) => added).map(titleOf);
+  assert.deepEqual(await addedWith(survey), []);
+  await folder.init("--brokers-per-host", "2");
+  assert.deepEqual(await addedWith(changed(survey, { c: EMPTY_HOST })), [
+    "broker-b on a",
+    "broker-b on b",
+    "etcd on c",
+    "namesrv on c",
+    "broker-a on c",
+    "broker-b on c",
+  ]);
+});
+
+withCluster(
+  "an empty etcd starts anew although it runs, and a marked server restarts",
+  async (folder, survey) => {
+    const hosts = changed(survey, {
+      a: { hasEtcdData: false },
+      b: filesWith(survey, "b", { config: ["namesrv.needs-restart"] }),
+    });
+    const { hosts: plans, rebuildsEtcd } = await plan(folder, hosts);
+    assert.deepEqual([
+      plans.flatMap(({ starts }) => starts).map(titleOf),
+      await restartsOf(folder, hosts),
+      rebuildsEtcd,
+    ], [
+      ["etcd on a"],
+      ["namesrv on b"],
+      false,
+    ]);
+  },
+);
+
+withCluster(
+  "an etcd that has never served is still being founded, and one that has is rebuilt whole",
+  async (folder, survey) => {
+    const unproven = (host: string) => filesWith(survey, host, { config: ["etcd.needs-proof"] });
+    const empty = {
+      a: { ...unproven("a"), hasEtcdData: false },
+      b: { ...unproven("b"), hasEtcdData: false },
+    };
+    const founding = await plan(folder, changed(survey, { ...empty, c: unproven("c") }));
+    assert.deepEqual([founding.rebuildsEtcd, founding.rejoins], [false, []]);
+    await assert.rejects(
+      plan(folder, changed(survey, empty)),
+      ({ message }) => /no data on a and b,/.test(message) && !message.includes("broker-a"),
+      "the brokers have kept their logs",
+    );
+    const { hosts } = await plan(folder, changed(survey, empty), { acceptsLoss: true });
+    assert.equal(hosts.flatMap(({ starts }) => starts).length, 9);
+  },
+);
+
+withCluster("half of etcd's members are no majority", async (folder) => {
+  folder.edit("nameServers", ["a", "b", "c", "d"]);
+  const empty = { hasEtcdData: false };
+  await assert.rejects(
+    plan(folder, changed(await deployed(folder), { a: empty, b: empty })),
+    /so no majority/,
+  );
+}, ["--hosts", "a,b,c,d"]);
+
+withCluster(
+  "the first member with a log starts first, together with those that have served the set",
+  async (folder, survey) => {
+    const waiting = async (b: Partial<HostState>, c: Partial<HostState>) => {
+      const stopped = { running: [] };
+      const hosts = changed(survey, {
+        a: { ...stopped, withLog: [] },
+        b: { ...stopped, ...b },
+        c: { ...stopped, ...c },
+      });
+      const reversed = { ...hosts, states: new Map([...hosts.states].reverse()) };
+      return (await plan(folder, reversed)).laterStarts.map(({ host }) => host).sort().join("");
+    };
+    assert.equal(await waiting({}, {}), "a");
+    assert.equal(await waiting({ withIdentity: [] }, { withIdentity: [] }), "ac");
+    assert.equal(await waiting({}, { withForeignStore: ["broker-a"] }), "ac");
+    assert.equal(await waiting({ withLog: [] }, { withLog: [] }), "");
+  },
+);
+
+withCluster(
+  "a classic slave never waits, and a store is taken over only for a start",
+  async (folder, survey) => {
+    const foreign = { withForeignStore: ["broker-a"] };
+    const { laterStarts, hosts } = await plan(
+      folder,
+      changed(survey, { a: foreign, b: { ...foreign, running: [], withLog: ["broker-b"] } }),
+    );
+    assert.ok(!laterStarts.some(({ name }) => name === "broker-a"));
+    assert.deepEqual(hosts.flatMap(({ takeOvers }) => takeOvers).map(titleOf), ["broker-a on b"]);
+  },
+  ["--hosts", "a,b", "--layout", "2m-2s-sync"],
+);
+
+withCluster(
+  "a deployment deletes only what former backups and mirrors have left, timers first",
+  async (folder) => {
+    folder.edit("mirrors", [{ from: "east", topics: ["orders"], hosts: ["a"], nameServers: ["e:9876"] }]);
+    const survey = await deployed(folder);
+    const { site } = describedIn(folder.path);
+    const backup = ["rmq-prod.old.backup.timer", "rmq-prod.old.backup.service"];
+    const systemd = [
+      ...backup,
+      unitNameOf(site, { name: "backup" }),
+      `${backup[0]}.new`,
+      "rmq-prod.x.old.backup.timer",
+    ];
+    const config = ["east.mirror.needs-restart", "west.mirror.needs-restart", "notes.txt"];
+    const [{ obsoleteUnits, obsoleteFiles }] =
+      (await plan(folder, changed(survey, { a: filesWith(survey, "a", { config, systemd }) }))).hosts;
+    assert.deepEqual([obsoleteUnits, obsoleteFiles], [backup, ["west.mirror.needs-restart"]]);
+  },
+);
+
+withCluster("a changed file restarts only the servers that read it once", async (folder, survey) => {
+  const restartsFor = async (name: string, change: (text: string) => string) => {
+    const { files } = filesWith(survey, "a", {});
+    files.config.set(name, change(files.config.get(name)!));
+    return await restartsOf(folder, changed(survey, { a: { files, rmq: rmqOf("0.2.0") } }));
+  };
+  const edited = (text: string) => `${text}\n`;
+  assert.deepEqual(await restartsFor("password.key", edited), ["namesrv on a", "broker-a on a"]);
+  assert.deepEqual(await restartsFor("etcd-ca.pem", edited), ["etcd on a"]);
+  for (const name of ["ca.pem", "etcd.pem", "server.key"]) {
+    assert.deepEqual(await restartsFor(name, edited), [], name);
+  }
+});
+
+withCluster(
+  "the plan counts the files of a host that gets many, and says who joins etcd",
+  async (folder, survey) => {
+    const planned = await plan(folder, changed(survey, { c: EMPTY_HOST }));
+    const targets = planned.hosts[2].servers.slice(1, 2);
+    assert.deepEqual(planLines(planned, targets), [
+      "a: up to date",
+      "b: up to date",
+      "c:",
+      "  copy a:/usr/local/bin/rmq to /usr/local/bin/rmq",
+      "  copy a:/usr/bin/etcd to /usr/local/bin/etcd",
+      `  write ${planned.hosts[2].files.length} files`,
+      "  start etcd, namesrv, broker-a",
+      "  join etcd as a new member",
+      "  copy the users to namesrv",
+    ]);
+  },
+);
+
+withCluster(
+  "a host without a broker needs no place for backups, and a new host gets no benefit of doubt",
+  async (folder) => {
+    folder.edit("hosts", ["a", "b", "c", "d"]);
+    folder.edit("sets.0.hosts", ["b", "c", "d"]);
+    folder.edit("backup", { location: "/backups" });
+    const before = await deployed(folder);
+    await plan(folder, changed(before, { a: { lacksBackupLocation: true } }));
+    folder.edit("hosts", ["a", "b", "c"]);
+    folder.edit("sets.0.hosts", ["a", "b", "c"]);
+    folder.edit("directories", { data: "/elsewhere" });
+    const without = await deployed(folder, 2);
+    folder.edit("hosts", ["a", "b", "c", "d"]);
+    folder.edit("sets.0.hosts", ["a", "b", "c", "d"]);
+    const returned = { ...without, states: new Map([...without.states, ["d", before.states.get("d")!]]) };
+    await assert.rejects(
+      plan(folder, returned),
+      /^Error: d: it was deployed with "data in \/var\/lib\/rmq\/prod"/,
+    );
+  },
+);

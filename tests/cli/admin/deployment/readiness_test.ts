@@ -1,13 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a deployment takes for a cluster that does not serve yet, and whom it elects. */
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { asAdministrator } from "../../../../src/cli/admin/deployment/administrator.ts";
 import { type Scope, WHOLE_CLUSTER } from "../../../../src/cli/admin/deployment/ailments.ts";
 import { describedIn } from "../../../../src/cli/admin/deployment/deployment.ts";
 import { RunningCluster } from "../../../../src/cli/admin/deployment/readiness.ts";
 import { titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
+import { encodeReplicasInfo, type Replica } from "../../../../src/protocol/bodies/replicas_info.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
-import { HOSTS, SET } from "./sites.ts";
+import { json } from "./model_servers.ts";
+import { scriptedCluster } from "./scripted_cluster.ts";
+import { HOSTS, SET, siteWith } from "./sites.ts";
 import { onDeployed, type World } from "./world.ts";
 
 function withRunning<T>(
@@ -186,4 +190,100 @@ onDeployed("a wait ends with the reason for which the command was stopped", asyn
   world.failsToStart = () => true;
   const { err } = await world.run("deploy", ["--yes"], { stopRequested: Promise.resolve() });
   assert.match(err, /interrupted\. Repeat the command to go on\.\n$/);
+});
+
+/** @param members with the ids 1, 2 and so on, of which 1 is master */
+function controlled(members: [host: string, Partial<Replica>][], changes = {}) {
+  const requests: string[] = [];
+  const replicas = members.map(([host, state], at) => (
+    { brokerId: at + 1, brokerAddress: `${host}:10911`, alive: true, inSync: true, ...state }
+  ));
+  const info = { masterBrokerId: 1, masterEpoch: 1, syncStateSetEpoch: 1, replicas };
+  const cluster = scriptedCluster({}, (address, { code, fields = {} }) => {
+    switch (code) {
+      case RequestCode.CONTROLLER_GET_METADATA_INFO:
+        return { fields: { isLeader: "true", controllerLeaderAddress: address } };
+      case RequestCode.CONTROLLER_GET_SYNC_STATE_DATA:
+        return { body: encodeReplicasInfo(new Map(replicas.length > 0 ? [[SET.name, info]] : [])) };
+      case RequestCode.CONTROLLER_ELECT_MASTER:
+        requests.push(`elect ${fields.brokerId}${fields.unclean === "true" ? ", unclean" : ""}`);
+        return { ...json({ syncStateSet: [], syncStateSetEpoch: 1 }), fields: { masterEpoch: "2" } };
+      case RequestCode.CLEAN_BROKER_DATA:
+        requests.push(`clean ${fields.brokerControllerIdsToClean}, living: ${fields.isCleanLivingBroker}`);
+        return {};
+      case RequestCode.FORGET_BROKER:
+        requests.push(`forget ${fields.brokerAddr}`);
+        return {};
+      case RequestCode.GET_BROKER_EPOCH_CACHE:
+        return json({ steppedDownAgoMs: 7 });
+    }
+    return undefined;
+  });
+  const running = new RunningCluster(siteWith(changes), cluster, -1000, new AbortController().signal);
+  running.untilWhole = async () => void requests.push("wait");
+  return { running, requests };
+}
+
+const GONE = { alive: false, inSync: false };
+const CLASSIC = { layout: "2m-2s-sync" };
+
+test("a master moves to the living id of a host, cleanly, and the move waits for the others", async () => {
+  const { running, requests } = controlled([["a", {}], ["b", GONE], ["c", {}], ["b", {}]]);
+  await running.moveMaster(SET, "b");
+  assert.deepEqual(requests, ["elect 4", "wait"]);
+  running.withRetries = (step) => step();
+  await assert.rejects(running.moveMaster(SET, "d"), /broker-a on d sends no heartbeats/);
+});
+
+test("a failed step is repeated once the cluster is whole again", async () => {
+  const { running, requests } = controlled([]);
+  const result = await running.withRetries(async () => {
+    if (requests.push("step") === 1) throw new Error("refused");
+    return "done";
+  });
+  assert.deepEqual([result, requests], ["done", ["step", "wait", "step"]]);
+});
+
+test("no survivor is elected beside a living master or a living member in sync", async () => {
+  const behind = { inSync: false, log: { epoch: 1, maxOffset: 5 } };
+  const elections = async (first: Partial<Replica>, third: Partial<Replica>) => {
+    const { running, requests } = controlled([["a", first], ["b", behind], ["c", third]]);
+    await running.electSurvivor(SET, ["b"]);
+    return requests;
+  };
+  assert.deepEqual([await elections(behind, GONE), await elections(GONE, {})], [[], []]);
+  assert.deepEqual(await elections({ alive: false }, behind), ["elect 2, unclean"]);
+});
+
+test("controllers forget departed hosts, and a former id only if it is dead, out of sync and replaced", async () => {
+  const forgotten = async (members: Parameters<typeof controlled>[0], hosts: string[], changes = {}) => {
+    const { running, requests } = controlled(members, changes);
+    await running.forgetMembers(SET, hosts);
+    return requests.filter((request) => request.startsWith("clean"));
+  };
+  assert.deepEqual(await forgotten([["a", {}], ["b", GONE], ["c", GONE], ["c", GONE]], []), []);
+  assert.deepEqual(await forgotten([["a", { alive: false }], ["a", { inSync: false }]], []), []);
+  assert.deepEqual(await forgotten([["a", {}], ["b", GONE], ["b", {}], ["d", GONE]], ["e", "d"]), [
+    "clean 2;4, living: false",
+  ]);
+  assert.deepEqual([await forgotten([], ["d"]), await forgotten([["d", GONE]], ["d"], CLASSIC)], [[], []]);
+});
+
+test("a classic set asks nobody for its master, and has no member that has stepped down", async () => {
+  const { running } = controlled([], CLASSIC);
+  assert.deepEqual([await running.masterOf(SET), await running.steppedDownAgoMs(SET, "b")], ["a", undefined]);
+  assert.equal(await controlled([]).running.steppedDownAgoMs(SET, "b"), 7);
+});
+
+test("a wait gets its whole time again after a repair, and only then", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const running = new RunningCluster(siteWith(), undefined as never, 10_000, new AbortController().signal);
+  const looksMs = [15_000, 25_000, 25_001];
+  const waiting = running.until(async () => {
+    nowMs = looksMs.shift() ?? assert.fail("the time is over");
+    throw new Error("it is catching up");
+  }, async () => nowMs === 15_000);
+  await assert.rejects(waiting, { message: "the cluster is not whole after 10 s: it is catching up" });
+  assert.deepEqual(looksMs, []);
 });

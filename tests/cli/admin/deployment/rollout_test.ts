@@ -7,7 +7,7 @@ import { RunningCluster } from "../../../../src/cli/admin/deployment/readiness.t
 import { Repairs } from "../../../../src/cli/admin/deployment/repairs.ts";
 import { Rollout } from "../../../../src/cli/admin/deployment/rollout.ts";
 import { type Server, serversOf, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
-import { HOSTS, siteWith } from "./sites.ts";
+import { HOSTS, SECOND_SET, SET, siteWith } from "./sites.ts";
 
 const site = siteWith();
 const servers = serversOf(site);
@@ -128,4 +128,87 @@ test("a server's time begins anew when it has served in between, and after a rep
   assert.deepEqual([10, 19, 20].map((nowMs) => repairs.lasting(ailments, nowMs).length), [0, 0, 1]);
   repairs.beginAnew();
   assert.deepEqual([21, 31].map((nowMs) => repairs.lasting(ailments, nowMs).length), [0, 1]);
+});
+
+/** A cluster that is always whole. Each set begins with its master on its first host. */
+function wholeCluster({ changes = {}, absent = [] as string[], pauseMs = 0, failure = "" } = {}) {
+  const site = siteWith({ sets: [SET, SECOND_SET], ...changes });
+  const events: string[] = [];
+  const progress: string[] = [];
+  const stop = new AbortController();
+  const masters = new Map(site.description.sets.map(({ name, hosts }) => [name, hosts[0]]));
+  const running = new RunningCluster(site, undefined as never, 0, stop.signal, { absent, knows: () => true });
+  running.ailments = async () => [];
+  running.masterOf = async ({ name }) => masters.get(name);
+  running.steppedDownAgoMs = async () => undefined;
+  running.moveMaster = async ({ name }, host) =>
+    void (masters.set(name, host), events.push(`elect ${name} on ${host}`));
+  const restart = async (server: Server) => {
+    events.push(`restart ${titleOf(server)}`);
+    if (failure === "interrupted") stop.abort(new Error(failure));
+    if (failure) throw new Error(failure);
+  };
+  const line = async (text: string) => void (text.startsWith("Waiting") && stop.abort(new Error("it waits")));
+  const surroundings = { showProgress: (text: string) => progress.push(text) };
+  const rollout = new Rollout(
+    running,
+    { host: () => ({ restart }), out: { line }, pauseMs, surroundings } as never,
+  );
+  const on = (host: string) => serversOf(site).filter((server) => server.set && server.host === host);
+  return { rollout, events, progress, masters, on };
+}
+
+const CLASSIC = { layout: "2m-2s-sync" };
+
+test("a host is vacated of its own masters only, and they go to a host that is up", async () => {
+  const { rollout, events } = wholeCluster({ absent: ["b"] });
+  await rollout.vacate("c");
+  await rollout.vacate("a");
+  assert.deepEqual(events, ["elect broker-a on c"]);
+});
+
+test("masters return to the first host that is up, and classic ones never move", async () => {
+  const { rollout, events } = wholeCluster({ absent: ["b"] });
+  await rollout.returnMasters();
+  assert.deepEqual(events, ["elect broker-b on c"]);
+  const classic = wholeCluster({ absent: ["b"], changes: CLASSIC });
+  await classic.rollout.vacate("a");
+  await classic.rollout.returnMasters();
+  assert.deepEqual(classic.events, []);
+});
+
+test("after one master has moved or restarted, the next one waits for the clients' routes", async () => {
+  const expected: [object, string[]][] = [
+    [{}, ["elect broker-a on b", "restart broker-a on a"]],
+    [CLASSIC, ["restart broker-a on a"]],
+  ];
+  for (const [changes, ofFirstSet] of expected) {
+    const { rollout, events, on } = wholeCluster({ changes, pauseMs: 3_600_000 });
+    await assert.rejects(rollout.restart([on("a")[0], on("b")[1]]), /it waits/);
+    assert.deepEqual(events, ofFirstSet);
+  }
+});
+
+test("the restart of a slave makes no master wait", async () => {
+  const { rollout, events, on } = wholeCluster({ changes: CLASSIC, pauseMs: 3_600_000 });
+  await rollout.restart(on("b"));
+  assert.deepEqual(events, ["restart broker-a on b", "restart broker-b on b"]);
+});
+
+test("nothing is taken back after a plain restart, or after Ctrl-C", async () => {
+  const change = { apply: async () => {}, undo: () => assert.fail("taken back") };
+  for (const [failure, given] of [["it does not start", undefined], ["interrupted", change]] as const) {
+    const { rollout, on } = wholeCluster({ failure });
+    await assert.rejects(rollout.restart(on("c"), given), { message: failure });
+  }
+});
+
+test("a wait shows its reason on one line, which it clears at its end", async () => {
+  const { rollout, progress } = wholeCluster();
+  const waiting = rollout.wait(async (onWait) => {
+    assert.equal(await onWait("x".repeat(200)), true);
+    throw new Error("not whole");
+  }, async () => true);
+  await assert.rejects(waiting, /not whole\nSee `journalctl -u 'rmq-prod\.\*'`/);
+  assert.deepEqual(progress, [`Waiting: ${"x".repeat(69)}`, ""]);
 });

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** How commands reach hosts. A script in place of `ssh` runs them on this machine. */
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -119,3 +120,15 @@ test("work on several hosts reports each different problem once", async () => {
   assert.deepEqual(await onEach(["a", "b"], run), ["A", "B"]);
   await assert.rejects(onEach(["a", "full", "down", "full"], run), { message: "full\ndown" });
 });
+
+withSsh(
+  "a finished step stops listening for Ctrl-C, and only the output of the lock counts as having it",
+  async (ssh, directory, stop) => {
+    await ssh.run("a", ["true"]);
+    assert.equal(getEventListeners(stop.signal, "abort").length, 0);
+    for (const answer of ["echo locked >&2", "echo unlocked", "echo locked out"]) {
+      writeFileSync(join(directory, "ssh"), `#!/bin/sh\n${answer}\n`);
+      await assert.rejects(ssh.lock("a", "lock", "owner", () => assert.fail("lost")), /can't be locked/);
+    }
+  },
+);
