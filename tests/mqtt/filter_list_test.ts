@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HashedTopic, OwnFilters, PeerFilters } from "../../src/mqtt/cluster/filter_list.ts";
 import { Filters } from "../../src/mqtt/delivery/filters.ts";
+import { decodeHashes, hashOf } from "../../src/mqtt/hashes.ts";
 import { matchesFilter, TopicMapping } from "../../src/mqtt/messages/topics.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { SeededRandom } from "../harness/seeded_random.ts";
@@ -37,4 +38,53 @@ test("another master knows every filter, also after lost answers and a restart",
       );
     }
   }
+});
+
+const NOTHING = { listId: "", count: 0 };
+const hashesOf = (update: { hashesBase64: string } | undefined) => [...decodeHashes(update!.hashesBase64)];
+
+function ownFilters(...texts: string[]) {
+  let walkCount = 0;
+  const tree = { size: texts.length, values: () => (walkCount++, texts.map((text) => ({ text }))) };
+  return {
+    own: new OwnFilters({ clock: new ManualClock(), filters: { tree } } as never),
+    walkCount: () => walkCount,
+  };
+}
+
+test("a list is built once, has the filters that come meanwhile, and each read carries only what is new", async () => {
+  const { own, walkCount } = ownFilters("a", "a");
+  assert.deepEqual([own.updateFor(NOTHING), own.updateFor(NOTHING), walkCount()], [undefined, undefined, 1]);
+  own.onAdded("meanwhile");
+  await until(() => own.updateFor(NOTHING) !== undefined);
+  const first = own.updateFor({ listId: "another", count: 1 })!;
+  assert.deepEqual([first.count, hashesOf(first), first.patterns], [
+    0,
+    ["a", "meanwhile"].map((text) => hashOf(text)),
+    [],
+  ]);
+  own.onAdded("b/+");
+  own.onAdded("b/+");
+  const next = own.updateFor({ listId: first.listId, count: 2 })!;
+  assert.deepEqual([next.count, hashesOf(next), next.patterns.length, own.version], [
+    2,
+    [hashOf("b/+")],
+    1,
+    1,
+  ]);
+});
+
+test("a master forgets the filters of a list that has been replaced", async () => {
+  const peer = new PeerFilters();
+  const matchesWith = async (...texts: string[]) => {
+    const { own } = ownFilters(...texts);
+    await until(() => own.updateFor(NOTHING) !== undefined);
+    assert.ok(peer.apply(own.updateFor(peer.position)!));
+    return [peer.isEmpty, ...["old", "new"].map((topic) => peer.mayMatch(new HashedTopic(topic)))];
+  };
+  assert.deepEqual([await matchesWith("old"), await matchesWith("new"), await matchesWith()], [
+    [false, true, false],
+    [false, false, true],
+    [true, false, false],
+  ]);
 });

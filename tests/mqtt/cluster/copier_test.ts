@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
+import { STATE_TOPIC } from "../../../src/mqtt/broker_view.ts";
 import { Copier } from "../../../src/mqtt/cluster/copier.ts";
 import { afterLastCopy } from "../../../src/mqtt/cluster/copies.ts";
 import { HashedTopic, OwnFilters } from "../../../src/mqtt/cluster/filter_list.ts";
@@ -131,4 +132,71 @@ test("a topic has one filter for each pattern that fits its levels", () => {
   for (const [pattern, filter] of [...Object.entries(filters), ...Object.entries(filters)]) {
     assert.equal(topic.filterHashOf(pattern), filter && hashOf(filter), pattern);
   }
+});
+
+/** A copier without subscribers, which has read up to offset 0. */
+function idleCopier(old: object = {}) {
+  const [saved, adopted]: unknown[][] = [[], []];
+  const answer = { runMs: 1, fromOffset: 0, nextOffset: 0, mark: [null, 0], hasPort: true, unreadable: [] };
+  const copier = new Copier({
+    store: { dispatchedOffset: 0 },
+    mapping: MAPPING,
+    filters: { tree: { mayMatch: () => false, filtersOf: () => [] } },
+    retained: { adopt: (rows: unknown[]) => adopted.push(...rows) },
+    journal: { write: (change: unknown) => saved.push(change) },
+  } as never, { ...FROM, runMs: 1, offset: 0, hasPort: true, unreadable: [], ...old });
+  const apply = (given: object, ...records: Buffer[]) =>
+    copier.apply(FROM, { ...answer, ...given } as never, Buffer.concat(records), new Set());
+  return { copier, saved, adopted, apply };
+}
+
+test("any news of the other master is saved at once, and a moved position only on demand", () => {
+  const savesAfter = (given: object, old = {}) => {
+    const { saved, apply } = idleCopier(old);
+    apply(given);
+    return saved.length;
+  };
+  const news = [{ runMs: 2 }, { hasPort: false }, { unreadable: ["T"] }, { hasMoreRetained: true }];
+  assert.deepEqual(news.map((given) => savesAfter(given)), [1, 1, 1, 1]);
+  assert.equal(
+    savesAfter({ fromOffset: 20 << 20, nextOffset: 21 << 20, mark: [5, 5] }, { offset: 20 << 20 }),
+    0,
+  );
+  const { copier, saved, apply } = idleCopier();
+  apply({ nextOffset: 5 });
+  copier.saveIfMoved();
+  copier.saveIfMoved();
+  assert.deepEqual(saved, [["peer", "a", copier.row]]);
+});
+
+test("retained messages stay missing until they are fetched, or the other master has no port", () => {
+  const { copier, apply } = idleCopier({ hasMoreRetained: true });
+  const lacksAfter = (given: object) => (apply(given), copier.row!.hasMoreRetained);
+  assert.deepEqual([{}, { hasPort: false }, {}].map(lacksAfter), [true, undefined, undefined]);
+});
+
+test("announced rows are adopted, and at most ten thousand topics are ignored", () => {
+  const { copier, adopted, apply } = idleCopier();
+  const body = Buffer.from(JSON.stringify([["retain", ["first"]], ["retain", ["second"]]]));
+  for (let count = 1; count < 10_000; count++) copier.ignored.add(`T${count}`);
+  apply(
+    {},
+    recordAt(0, { topic: STATE_TOPIC, body }),
+    recordAt(1, { topic: "last" }),
+    recordAt(2, { topic: "beyond" }),
+  );
+  assert.deepEqual([adopted, [...copier.ignored].at(-1)], [[["first"], ["second"]], "last"]);
+});
+
+test("a loss that a failed copy reveals moves the position before the lost copies", () => {
+  const { copier, store, apply } = newCopier();
+  const { append } = store;
+  const failure = new Error("the write has failed");
+  store.append = (draft) => {
+    if (store.maxOffset() === 0) return append(draft);
+    copier.onLoss(0);
+    throw failure;
+  };
+  assert.throws(() => apply(900, [100, 200]), failure);
+  assert.equal(copier.row!.offset, 100);
 });

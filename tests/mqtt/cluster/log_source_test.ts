@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { STATE_TOPIC } from "../../../src/mqtt/broker_view.ts";
 import { PeerAnswers } from "../../../src/mqtt/cluster/answers.ts";
 import { LogSource } from "../../../src/mqtt/cluster/log_source.ts";
+import { MAX_RECORD_BYTES } from "../../../src/mqtt/cluster/questions.ts";
 import { fetchRetained, RetainedPages } from "../../../src/mqtt/cluster/retained_transfer.ts";
 import { Tickets } from "../../../src/mqtt/cluster/tickets.ts";
 import { encodeHashes, hashOf } from "../../../src/mqtt/hashes.ts";
@@ -318,4 +319,96 @@ test("subscriptions get the retained messages that have arrived, also if the tra
     "end,send a,the log has not taken them all",
   );
   assert.equal(await transfer([["a"], []], { store: { refusal: { message: "full" } } }), "end,full");
+});
+
+test("a first read takes a whole log that is younger than its subscribers, and of an older master what came since", async () => {
+  const { offsets, read } = newSource({ storeTimestampMs: 4000 }, { storeTimestampMs: 6000 });
+  const from = async (sinceMs: number, hasSubscribers = true) =>
+    (await read({ sinceMs, hasSubscribers })).fromOffset;
+  const end = await from(5500, false);
+  assert.deepEqual([await from(4000), await from(4001), await from(5500), await from(6000)], [
+    0,
+    end,
+    offsets[1],
+    end,
+  ]);
+  assert.ok(end > offsets[1]);
+});
+
+test("a read that passes no record keeps a mark only if that still holds", async () => {
+  const { store, read } = newSource({ storeTimestampMs: 10 });
+  const markAfter = async (mark: number[]) =>
+    (await read(at(store.dispatchedOffset, { runMs: 1, mark }))).mark;
+  assert.deepEqual([await markAfter([0, 10]), await markAfter([0, 11])], [[0, 10], [null, 1_000_000]]);
+});
+
+test("retained messages are announced again if the log has expired since, and the read ends behind them", async () => {
+  const { store, read, taken } = newSource({});
+  const old = { sinceMs: RUN_MS, fetchesRetained: undefined };
+  store.minPhysicalOffset = store.add();
+  const { endOffset, hasMoreRetained } = await read(old);
+  assert.deepEqual([endOffset, hasMoreRetained], [store.maxPhysicalOffset, undefined]);
+  await read(old);
+  assert.equal(taken().length, 1);
+  store.minPhysicalOffset = store.add();
+  assert.deepEqual([(await read(old)).fromOffset, taken().length], [store.minPhysicalOffset, 1]);
+});
+
+test("the filters of each master are kept apart, and those of the oldest go beyond 256 masters", async () => {
+  const { read } = newSource();
+  const knownTo = async (from: string, given = {}) =>
+    (await read({ ...at(0), from, ...given })).knownFilters!.count;
+  for (let count = 0; count < 256; count++) await knownTo(`${count}`, onlyFilter("T"));
+  assert.deepEqual([await knownTo("0"), await knownTo("new"), await knownTo("1"), await knownTo("0")], [
+    1,
+    0,
+    1,
+    0,
+  ]);
+});
+
+test("a read that waits while the broker is unreadable skips nothing, and leaves no timer", async () => {
+  const { broker, store, clock, read } = newSource();
+  const first = store.add();
+  broker.settings().brokerPermission = 2;
+  const reading = read({ ...at(0), waits: true });
+  await turns(1);
+  broker.settings().brokerPermission = 6;
+  store.add({ topic: "system" });
+  assert.deepEqual([(await reading).offsets, clock.timerCount], [[first], 0]);
+});
+
+test("a master with a port passes each question on, and catches up before it says what it has", async () => {
+  const { note, taken } = recorder();
+  const { ask } = newAnswers({
+    peers: {
+      onAskedBy: (name: string) => note("asked by", name),
+      catchUp: () => turns(1).then(() => note("caught up")),
+    },
+    owners: { onNamedBy() {}, ownershipOf: (key: string, master: string) => note(key, master) },
+    tickets: { issue: ({ host = "" }) => `for ${host}` },
+    shareMoves: { enrol: (members: string[]) => turns(1).then(() => note("enrolled", members)) },
+    provisionalSessions: { onMoved: ({ clientId = "" }, master: string) => `${clientId} ${master}` },
+    retained: { rowsAndRemovals: () => [["t", "", ""]].values() },
+  });
+  await ask({ ask: "find", keys: ["k"] });
+  await ask({ ask: "enrol", members: ["m"] });
+  assert.deepEqual(taken(), ["asked by a", "caught up", "k a", "asked by a", "enrolled m"]);
+  assert.deepEqual([
+    await ask({ ask: "admit", guest: { host: "h" } }),
+    await ask({ ask: "moved", clients: [{ clientId: "x" }] }),
+    await ask({ ask: "retained", page: 0 }),
+  ], [{ address: "b:1883", ticket: "for h" }, ["x a"], { rows: [["t", "", ""]], isLast: true }]);
+});
+
+test("a retained message that fits no frame is left out with a warning, and a listing ends with its last page", async () => {
+  const rows = [["huge", "", { length: MAX_RECORD_BYTES + 1 }], ["large", "", { length: MAX_RECORD_BYTES }]];
+  const pages = new RetainedPages();
+  const page = (number: number) =>
+    pages.pageFor("a", number, { rowsAndRemovals: () => rows.values() } as never).rows.map(([topic]) =>
+      topic
+    );
+  const warnings = await logged(async () => assert.deepEqual([0, 1, 2].map(page), [[], ["large"], []]));
+  assert.equal(warnings.length, 1);
+  assert.throws(() => page(3), /must begin again/);
 });

@@ -36,19 +36,22 @@ class Master {
     dispatchedOffset: 0,
     logFileBytes: 1000,
     maxOffset: () => 0,
-    onLoss() {},
+    onLoss: (listener: (fromOffset: number) => void) => this.lossListeners.push(listener),
   };
   readonly ownFilters = {
     version: 0,
     updateFor: () => ({ listId: "own" }),
     onAdded: () => this.ownFilters.version++,
   };
+  readonly lossListeners: ((fromOffset: number) => void)[] = [];
+  readonly tree = { size: 0, mayMatch: (topic: string) => topic === "wanted", filtersOf: () => [] };
+  readonly owners = { onReached: async () => this.recorder.note("compare") };
   readonly peers: Peers;
   /** The master of each set, as the name servers list it. */
   listed: Record<string, string | undefined> = { a: "a:1", b: "b:1" };
   listCount = 0;
 
-  constructor(rows: object[] = [ROW], settings = {}) {
+  constructor(rows: object[] = [ROW], settings = {}, wasStoppedCleanly = true) {
     const { clock, note } = this.recorder;
     const request = (address: string, { body = Buffer.alloc(0) }, timeoutMs: number) => {
       this.asked.push({
@@ -74,19 +77,19 @@ class Master {
       clock,
       clusterInfo,
       settings: settingsOf(settings),
-      store: Object.assign(this.store, { directory: { wasStoppedCleanly: true } }),
+      store: Object.assign(this.store, { directory: { wasStoppedCleanly } }),
       ownFilters: this.ownFilters,
       subscribedSinceMs: 0,
       storeHost: { port: 10911 },
       access: {},
       mapping: MAPPING,
       mqttMaster: { client: { request } },
-      filters: { tree: { mayMatch: (topic: string) => topic === "wanted", filtersOf: () => [] } },
+      filters: { tree: this.tree },
       retained: { adopt: () => [], beginArrivals() {}, endArrivals() {} },
       journal: { write: ([, , row]: [string, string, typeof ROW]) => this.saved.push(row) },
       counts: { refuse: note },
       willChecks: { outdatedAmong: async () => new Set() },
-      owners: { onReached: async () => note("compare") },
+      owners: this.owners,
     } as never, rows as never);
   }
 
@@ -403,4 +406,147 @@ test("a master is forgotten once it is unlisted, and has been absent for as long
     master.peers.isAlone,
     await master.readsAfter(500),
   ], [false, null, true, false]);
+});
+
+test("each question names both masters, and the error of a refusal is its remark or code", async () => {
+  const master = await following();
+  const { cluster, from, to, fetchesRetained, hasSubscribers } = (await master.last()).question;
+  assert.deepEqual([cluster, from, to, fetchesRetained, hasSubscribers], ["prod", "b", "a", true, false]);
+  for (const [remark, message] of [["no", "no"], [undefined, "code 1"]]) {
+    const asking = master.a.ask("dismiss", { clientId: "x" });
+    master.asked.at(-1)!.resolve({ code: ResponseCode.SYSTEM_ERROR, remark });
+    await assert.rejects(asking, { message });
+  }
+  assert.ok(master.a.hasPort, "it knows the request");
+});
+
+test("an answer is dropped if the position, the address or the first subscriber has changed meanwhile", async () => {
+  const changes: [rows: object[], change: (master: Master) => void, offset: number | undefined][] = [
+    [[ROW], ({ a }) => a.copier.row = { ...ROW, offset: 50 }, 50],
+    [[ROW], ({ a }) => a.address = "a:2", 100],
+    [[ROW], ({ a }) => a.copier.ignored.add("T"), 100],
+    [[], ({ tree }) => tree.size = 1, undefined],
+    [[ROW], ({ tree }) => tree.size = 1, 150],
+  ];
+  for (const [rows, change, offset] of changes) {
+    const master = new Master(rows);
+    master.peers.start();
+    await master.last();
+    change(master);
+    await master.answerRead({ nextOffset: 150 });
+    assert.equal(master.a.copier.row?.offset, offset, `${change}`);
+    await master.answerRead({ nextOffset: 200 });
+    assert.equal(master.a.copier.row?.offset, 200);
+  }
+});
+
+test("while the store takes nothing, the other master is present, and is read twice a second", async () => {
+  const master = new Master();
+  master.peers.start();
+  master.store.refusal = {};
+  assert.equal(await master.readsAfter(() => master.answerRead()), false);
+  assert.deepEqual([master.a.absentSinceMs, await master.readsAfter(499), await master.readsAfter(1)], [
+    undefined,
+    false,
+    true,
+  ]);
+});
+
+test("a master that answers again is running and supported, and its return is logged once", async () => {
+  const master = await following();
+  await master.fail(
+    Object.setPrototypeOf(new Error("", { cause: { code: "ECONNREFUSED" } }), ConnectError.prototype),
+  );
+  master.recorder.clock.advance(500);
+  await master.answerRead();
+  assert.equal(master.a.hasStopped, false);
+  (await master.last()).resolve({ code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED });
+  await master.readsAfter(30_000);
+  await master.answerRead();
+  assert.ok(master.a.hasPort);
+});
+
+test("a failed comparison is repeated after the next read", async () => {
+  const master = new Master();
+  let compareCount = 0;
+  master.owners.onReached = async () => void (compareCount++ === 0 && assert.fail("no answer"));
+  master.peers.start();
+  for (const _ of [1, 2, 3]) await master.answerRead();
+  assert.equal(compareCount, 2);
+});
+
+test("the known clients are saved when their master fails, if they are known and fit a record", async () => {
+  for (const [list, savedCount] of [["", 1], [undefined, 0], ["A".repeat(2000), 0]] as const) {
+    const master = new Master();
+    master.peers.start();
+    await master.answerRead();
+    if (list !== undefined) await master.answer("clients", list);
+    master.saved.length = 0;
+    await master.fail();
+    assert.equal(master.saved.length, savedCount);
+  }
+});
+
+test("a master that no name server lists is absent, and counts as missed only if it has a port", async () => {
+  for (const hasPort of [true, false]) {
+    const master = new Master([{ ...ROW, hasPort, ownAddress: "elsewhere:1" }]);
+    master.listed = {};
+    master.peers.start();
+    await master.last();
+    master.peers.onSecond();
+    assert.deepEqual([master.asked, master.a.isDown, master.peers.hasMissedAny(1000)], [[], true, hasPort]);
+  }
+});
+
+test("after a crash the retained messages are fetched again, except from a master of 0.2.0", async () => {
+  const master = new Master([ROW], {}, false);
+  master.peers.start();
+  await master.answerRead();
+  assert.equal(await master.last("retained"), undefined);
+  for (const _ of [1, 2]) await master.answerRead({ knownFilters: {} });
+  assert.equal(master.asked.filter(({ question }) => question.ask === "retained").length, 1);
+
+  await master.answer("retained", { rows: [], isLast: true });
+  master.recorder.taken();
+  master.peers.stop();
+  await turns(1);
+  assert.deepEqual([master.a.copier.row!.hasMoreRetained, master.recorder.taken(), master.a.catchUp()], [
+    true,
+    [],
+    undefined,
+  ]);
+});
+
+test("the first catch-up includes the masters that the name servers are about to list", async () => {
+  const master = new Master([]);
+  master.peers.start();
+  const isDone = watched(master.peers.catchUp());
+  assert.deepEqual([await isDone(), [...master.peers.changes()]], [false, []]);
+  for (const _ of [1, 2]) await master.answerRead();
+  assert.equal(await isDone(), true);
+});
+
+test("a stop is final, also during a listing", async () => {
+  const master = new Master([]);
+  master.peers.stop();
+  master.peers.start();
+  assert.deepEqual([await master.last(), master.peers.isAlone], [undefined, true]);
+});
+
+test("a periodic listing makes no client of a lone master wait", async () => {
+  const master = new Master([]);
+  master.listed = {};
+  await master.last();
+  for (let seconds = 0; seconds < 5; seconds++) master.peers.onSecond();
+  assert.deepEqual([master.listCount, master.peers.isAlone], [2, true]);
+  master.peers.onAskedBy("stranger");
+  assert.equal(master.peers.isAlone, false);
+});
+
+test("each copier hears of a loss of this master's log", async () => {
+  const master = await following();
+  const losses: number[] = [];
+  master.a.copier.onLoss = (fromOffset) => void losses.push(fromOffset);
+  for (const listener of master.lossListeners) listener(7);
+  assert.deepEqual(losses, [7]);
 });

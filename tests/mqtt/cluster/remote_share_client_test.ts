@@ -214,3 +214,31 @@ test("a relay passes bytes both ways, as fast as the client takes them, and ends
   clock.advance(10_000);
   assert.deepEqual([socket.state, taken()], ["destroyed", ["2", "2", "close"]]);
 });
+
+test("a member that leaves tells its expiry once, and leaves no timer", async () => {
+  const { client, socket, clock, taken } = newClient();
+  await socket.sent();
+  client.disconnect(90);
+  client.disconnect(10);
+  await turns(2);
+  const packets = socket.packets as mqtt.IDisconnectPacket[];
+  assert.deepEqual(packets.map(({ cmd, properties }) => [cmd, properties!.sessionExpiryInterval]), [[
+    "disconnect",
+    90,
+  ]]);
+  assert.deepEqual([socket.state, taken()], ["ended", "add,remove"]);
+  socket.destroy();
+  clock.advance(2000);
+  assert.equal(clock.timerCount, 0);
+});
+
+test("a connection that the other master closes gives the member no more messages", async () => {
+  const { client, socket, outbox, taken } = newClient();
+  outbox.hasRoom = false;
+  socket.receive(publish(1));
+  socket.destroy();
+  await client.ended;
+  outbox.hasRoom = true;
+  client.pump();
+  assert.equal(taken(), "add,joined,remove");
+});

@@ -50,7 +50,8 @@ function newOwners() {
     awaitReturn: ({ isGone }: { isGone?: boolean }) => !isGone,
   };
   const shares = new Map<string, { text: string; isMoving?: boolean }>();
-  const context = { clock, settings: settingsOf(), sessions, shares, restoration: { restore() {} } };
+  const restoration = { restore(_clientId: string) {} };
+  const context = { clock, settings: settingsOf(), sessions, shares, restoration };
   const provisionalSessions = new ProvisionalSessions(context as never);
   const owners = new SessionOwners({
     ...context,
@@ -76,7 +77,7 @@ function newOwners() {
     const [{ owner, absent = [], awaited }] = results;
     return [owner?.name, absent.map(({ name }) => name).join(), awaited?.name];
   };
-  return { owners, provisionalSessions, a, c, table, shares, clock, add, client, find, taken };
+  return { owners, provisionalSessions, restoration, a, c, table, shares, clock, add, client, find, taken };
 }
 
 test("a master that has it goes before one that seeks it, and the lower name before the higher", async () => {
@@ -318,4 +319,81 @@ test("another master's clients are its list and those noted since it was asked f
   await turns(1);
   for (let count = 0; count <= 10_000; count++) clients.note(`device ${count}`);
   assert.deepEqual([clients.toSaved(), lists.length], [undefined, 4], "any id may have a session there");
+});
+
+test("a provisional session is settled before any comparison, whichever master asks", async () => {
+  const { owners, provisionalSessions, a, add, shares, taken } = newOwners();
+  shares.set("y", { text: "y" });
+  const comparisons = [
+    () => owners.onReached(a as never),
+    () => owners.compare([["share y", -1, null], [KEY, 0, null], ["session z", 0, null]], "a"),
+  ];
+  for (const compare of comparisons) {
+    const [session] = ["x", "y"].map((clientId) => add({}, clientId));
+    provisionalSessions.begin("x", [a] as never);
+    await compare();
+    assert.deepEqual([taken()[0], session.absentOwners], ["a moved", []]);
+  }
+  const namesake = add({ absentOwners: ["a"] }, "y");
+  await owners.compareWithAll(["share y"]);
+  assert.deepEqual(namesake.absentOwners, ["a"]);
+});
+
+test("an answer does not end a session that has been replaced or settled meanwhile", async () => {
+  const { provisionalSessions, a, add, table, taken } = newOwners();
+  a.answers.moved = [encodeHashes([hashOf("any")])];
+  for (const meanwhile of [() => add(), () => table.get("x").absentOwners = ["c"]]) {
+    const settling = provisionalSessions.settle(a as never, [add({ absentOwners: ["a"] })]);
+    meanwhile();
+    await settling;
+    assert.deepEqual(taken(), ["a moved"]);
+  }
+});
+
+test("of two sessions that began apart, the older one becomes ordinary, so that not both end", () => {
+  const { provisionalSessions, add } = newOwners();
+  const session = add({ connectedMs: 4, absentOwners: ["a", "c"] });
+  const moved = { clientId: "x", username: undefined, connectedMs: 5 };
+  assert.deepEqual([provisionalSessions.onMoved(moved, "a"), session.absentOwners], ["", ["c"]]);
+  assert.equal(provisionalSessions.onMoved({ ...moved, clientId: "unknown" }, "a"), null);
+});
+
+test("a session that has ended with its connection is not ended again", async () => {
+  const { owners, provisionalSessions, a, add, table, taken } = newOwners();
+  const client = { connectedMs: 1, close: () => table.delete("x") };
+  add({ client, connectedMs: 1 });
+  await owners.compare([[KEY, 0, null, 9]], "unlisted");
+  a.answers.moved = [encodeHashes([hashOf("any")])];
+  await provisionalSessions.settle(a as never, [add({ client, absentOwners: ["a"] })]);
+  assert.deepEqual([taken(), table.size], [["a moved"], 0]);
+});
+
+test("a session that is still on the disk counts as here", () => {
+  const { owners, provisionalSessions, restoration, add } = newOwners();
+  restoration.restore = (clientId: string) => void add({}, clientId);
+  assert.ok(owners.isHere(KEY));
+  assert.equal(provisionalSessions.onMoved({ clientId: "y", username: undefined, connectedMs: 5 }, "a"), "");
+});
+
+test("a key is sought until the last of its searches has ended, and the list of clients has every session", async () => {
+  const { owners, a, add, find } = newOwners();
+  const answer = Promise.withResolvers<Ownership>();
+  const answers = [Promise.resolve("none" as const), answer.promise];
+  a.find = () => answers.shift()!;
+  const [first, second] = [find(), find()];
+  await first;
+  assert.equal(owners.ownershipOf(KEY, "c"), "seeks");
+  answer.resolve("none");
+  await second;
+  add({}, "y");
+  assert.deepEqual([...decodeHashes(await owners.clientHashes())], [hashOf("y")]);
+});
+
+test("a share that is here is found without a comparison, and a search that was given way to ends", async () => {
+  const { owners, a, shares, find, taken } = newOwners();
+  shares.set("s", { text: "s" });
+  assert.deepEqual([await find("share s"), taken()], [[undefined, "", undefined], []]);
+  const answers: Ownership[] = ["seeks", "none"];
+  a.find = async () => (answers.length === 2 && owners.ownershipOf(KEY, "a"), answers.shift());
+  assert.equal((await find())[0], "a");
 });

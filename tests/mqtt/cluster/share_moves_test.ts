@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The steps by which a share merges into that of another master, and a member's way to a share elsewhere. */
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { EventEmitter } from "node:events";
 import { test } from "node:test";
+import * as mqtt from "mqtt-packet";
 import { RemoteMembership, standInIdOf } from "../../../src/mqtt/cluster/membership.ts";
 import { ShareRefusal } from "../../../src/mqtt/cluster/remote_share_client.ts";
 import { ShareMoves } from "../../../src/mqtt/cluster/share_moves.ts";
@@ -235,4 +238,129 @@ test("an earlier member waits for an absent master, and a new one begins the sha
   });
   assert.deepEqual(await earlier.after(0), ["", "admitted"]);
   assert.equal((await fresh.after(0))[0], "here,dismiss");
+});
+
+test("a move waits an hour for a third master whose messages it may lack", async () => {
+  const { context, second } = newMoves(["clean"]);
+  const { clock, peers } = context;
+  clock.advance(5);
+  const third = { isDown: true, copier: { row: {} }, absentSinceMs: clock.monotonicMs(), catchUp() {} };
+  const harmless = [{ ...third, isDown: false, absentSinceMs: undefined }, {
+    ...third,
+    copier: {},
+    absentSinceMs: Infinity,
+  }];
+  (peers.all as object[]).push(third, ...harmless);
+  clock.advance(3_599_999);
+  assert.equal(await second(), "catch up");
+  clock.advance(1);
+  assert.equal(await second(), "catch up,move clean");
+});
+
+test("members are not handed to a master that has failed since, and a cancelled move ends no share", async () => {
+  const { moves, share, peer, context, second } = newMoves(["kept", 1]);
+  context.router.offset = 99;
+  await second();
+  [context.router.offset, peer.isDown] = [100, true];
+  assert.equal(await second(), "");
+
+  const other = newMoves(["clean"]);
+  other.moves.onSecond();
+  other.moves.begin(other.share as never, "c");
+  await turns(1);
+  assert.deepEqual([other.taken(), other.isMoving(), moves.has(share as never)], [["catch up"], true, true]);
+});
+
+test("a stalled share loses its rank with its last member", async () => {
+  const { moves, share, second } = newMoves(["kept", 1]);
+  share.feed.position = 99;
+  for (const _ of [1, 2, 3]) await second();
+  share.members.clear();
+  await second();
+  assert.equal(moves.rankOf(share as never), 0);
+});
+
+test("a stand-in for a share that is here and stays needs no comparison, and a fault is not skipped", async () => {
+  const { moves, context, taken } = newMoves();
+  const enrol = () =>
+    moves.enrol([{ clientId: "$member/x", username: undefined, expirySeconds: 70, text: TEXT, qos: 1 }]);
+  await enrol();
+  taken();
+  await enrol();
+  assert.ok(!taken().includes("compare"));
+  context.restoration.restore = () => assert.fail("a bad sector");
+  await assert.rejects(enrol(), /a bad sector/);
+});
+
+/** A member whose connections to the share's master the test opens and answers. */
+function joiningMember(expirySeconds: number) {
+  const { clock, note, taken } = recorder();
+  const connections: PromiseWithResolvers<object>[] = [];
+  const context = {
+    clock,
+    settings: settingsOf(),
+    owners: { find: async (_: string, use: (found: object) => void) => use({ owner: {} }) },
+    tickets: { connectTo: () => (connections.push(Promise.withResolvers()), connections.at(-1)!.promise) },
+    counts: { refuse: (_: string, { reason = "" }) => note("log", reason) },
+  };
+  const member = { clientId: "x", username: undefined, expirySeconds };
+  const membership = new RemoteMembership(context as never, member, TEXT, { qos: 1 } as never, assert.fail);
+  const parser = mqtt.parser({ protocolVersion: 5 }).on("packet", (packet) => {
+    if (packet.cmd === "connect" || packet.cmd === "disconnect") {
+      note(packet.cmd, packet.properties!.sessionExpiryInterval);
+    }
+  });
+  const connect = async () => {
+    const socket = Object.assign(new EventEmitter(), {
+      writable: true,
+      write: (bytes: Uint8Array) => (parser.parse(Buffer.from(bytes)), true),
+      destroy: () => note("destroy"),
+      resume() {},
+      end() {},
+    });
+    await turns(1);
+    connections.shift()!.resolve(socket);
+    await turns(3);
+    return socket;
+  };
+  const attach = () =>
+    membership.attach({ receiveMaximum: 1, addSource() {}, removeSource() {} } as never, {} as never, true);
+  return { membership, connections, clock, attach, connect, taken };
+}
+
+const SUBACK = mqtt.generate({ cmd: "suback", messageId: 1, granted: [1] }, { protocolVersion: 5 });
+
+test("a stand-in lasts as long as its member and at least a minute, and one connection has one", async () => {
+  for (const [expirySeconds, expected] of [[0, 60], [90, 90]]) {
+    const { membership, attach, connect, taken } = joiningMember(expirySeconds);
+    attach();
+    (await connect()).emit("data", SUBACK);
+    assert.equal(await membership.refusal, undefined);
+    attach();
+    await turns(3);
+    membership.detach();
+    await connect();
+    assert.deepEqual(taken(), [`connect ${expected}`, `disconnect ${expected}`, "destroy"]);
+  }
+});
+
+test("a member that has joined is never refused for an absence, and each absence is logged", async () => {
+  const { membership, connections, clock, attach, connect, taken } = joiningMember(0);
+  const retry = async () => (await turns(1), clock.advance(500), await turns(1));
+  attach();
+  for (const _ of [1, 2]) {
+    const socket = await connect();
+    socket.emit("data", SUBACK);
+    socket.emit("close");
+    for (let attempt = 0; attempt < 3; attempt++) {
+      await retry();
+      connections.shift()!.reject(new Error("no answer"));
+    }
+    await retry();
+    const events = taken().filter((event) => event !== "destroy");
+    assert.deepEqual([await membership.refusal, events], [undefined, [
+      "connect 60",
+      "log server_unavailable",
+    ]]);
+  }
 });

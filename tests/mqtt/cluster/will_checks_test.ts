@@ -130,3 +130,42 @@ test("another master's unverified will is dropped if its client has connected si
     "at 200 shutting_down",
   ]]);
 });
+
+test("a will that replaces another waits its own time, and one that waits holds up no earlier one", async () => {
+  const { checks, defer, after } = newChecks({ isDown: true });
+  const { session } = defer("x", 5);
+  defer("y", 6);
+  await after(1);
+  session.will = {};
+  checks.defers(session as never, session.will as never);
+  assert.deepEqual([await after(119_999), await after(1)], [["compare 1", "y 6 6"], ["compare 1", "x 5 5"]]);
+});
+
+test("a will is checked without a periodic call, and one that is replaced during its check is checked again", async () => {
+  const { checks, defer, taken } = newChecks();
+  const { session } = defer("x");
+  await Promise.resolve();
+  session.will = {};
+  checks.defers(session as never, session.will as never);
+  await turns(1);
+  assert.deepEqual(taken(), ["compare 1", "compare 1", "x 1000000 verified"]);
+});
+
+test("records without a will cost no question, and a will's own master and those that can't answer are not asked", async () => {
+  const { checks, peer, peers, note, taken } = newChecks();
+  const others = [{ name: "up", mayHavePort: true }, { name: "down", mayHavePort: true, isDown: true }, {
+    name: "portless",
+  }];
+  peers.all.push(...others);
+  for (const one of [peer, ...others]) Object.assign(one, { ask: async () => (note(one.name), []) });
+  const askedFor = async (properties: Record<string, string>) => {
+    await checks.outdatedAmong(recordAt(0, { isOwn: true, properties }), peer as never);
+    return taken();
+  };
+  const will = { [CONNECTED_TIME_PROPERTY]: "1" };
+  assert.deepEqual([
+    await askedFor({ clientId: "x" }),
+    await askedFor(will),
+    await askedFor({ ...will, clientId: "x" }),
+  ], [[], [], ["up"]]);
+});
