@@ -132,3 +132,10 @@ test("a full disk deletes no unexpired file beyond the limit that tiered storage
     cleaner.deleteOne({ cleanNow: true, cleanForcibly: true }, Infinity, uploadedOffset);
   assert.deepEqual([await deletes(1023), await deletes(1024)], [false, true]);
 });
+
+test("a log of one file has nothing to lose", async () => {
+  const full = { cleanNow: true, cleanForcibly: true };
+  const { cleaner } = newCleaner();
+  while (await cleaner.deleteOne(full, Infinity));
+  assert.equal(cleaner.wouldLoseMessages(full), false);
+});

@@ -126,3 +126,14 @@ test("a store is unfit to be master for what its disk does, not for its role", (
     "a sync of the CommitLog has not ended for 8 s",
   ]);
 });
+
+test("a full disk that stops saying how much is left refuses the state of consumers too", () => {
+  const files: Files = new MemoryFiles();
+  let lookCount = 0;
+  const large = { totalBytes: 2 ** 40, freeBytes: 1 << 30, usableBytes: 1 << 30 };
+  files.space = () => (lookCount++, large);
+  const disk = new DiskSpace(files, LIMITS);
+  assert.deepEqual(disk.check().refusedKinds, ["message", "copy"]);
+  files.space = () => --lookCount > 0 ? large : assert.fail("EIO");
+  assert.deepEqual(disk.check().refusedKinds, ["message", "copy", "state"]);
+});

@@ -225,3 +225,18 @@ test("expired records are taken out of a block, and the rest is counted anew", (
   ]);
   assert.equal(withoutExpired(read, 99, rules), read);
 });
+
+test("a message is found in its last ms, by a search at the start as by a later one", () => {
+  const queue = new Queue([1000, 999, 998]);
+  const record = recordOf(0, NOW_MS - 999);
+  assert.deepEqual([queue.retention.hidesRecord(record), queue.start(), queue.reports], [false, 1, []]);
+  queue.clock.advance(10);
+  assert.deepEqual([queue.retention.hidesRecord(record), queue.start(), queue.reports], [true, 3, [[1, 3]]]);
+});
+
+test("a record that can't be read does not count as expired", () => {
+  const damaged = recordOf(0, 1, 100);
+  damaged.writeInt32BE(0, 4);
+  const read = found([damaged]);
+  assert.equal(withoutExpired(read, 200, { msOf: () => undefined }), read);
+});
