@@ -134,3 +134,50 @@ opensslTest("a peer that stalls before its proof is closed", () =>
     clock.advance(HANDSHAKE_TIMEOUT_MS);
     await until(() => seen.isClosed);
   }));
+
+opensslTest(
+  "a secret needs 16 bytes, and a master keeps only the 64 newest peers that have proved nothing",
+  () =>
+    withAuthority(async (ca) => {
+      assert.throws(() => network(secret(ca, "x".repeat(15))), /fewer than 16 bytes/);
+      const protectedNetwork = network(secret(ca, "x".repeat(16)));
+      const server = await master(protectedNetwork);
+      const proven = await protectedNetwork.connect(server.address, TIMEOUT_MS);
+      const peers = [watch(proven)];
+      for (let count = 0; count < 65; count++) {
+        const pipe = await tcpNetwork.connect(server.address, TIMEOUT_MS);
+        const seen = watch(pipe);
+        pipe.write(HELLO, () => {});
+        await until(() => seen.text.length === GREETING_BYTES);
+        peers.push(seen);
+      }
+      await until(() => peers[1].isClosed);
+      clock.advance(HANDSHAKE_TIMEOUT_MS - 1);
+      assert.equal(peers.filter(({ isClosed }) => isClosed).length, 1);
+      proven.close();
+      await server[Symbol.asyncDispose]();
+      await until(() => peers.every(({ isClosed }) => isClosed));
+    }),
+);
+
+opensslTest(
+  "a proven connection has no deadline, and a master that stays silent is left at the slave's",
+  () =>
+    withAuthority(async (ca) => {
+      const slave = network(secret(ca, "the right shared secret"));
+      await using server = await master(slave);
+      const pipe = await slave.connect(server.address, TIMEOUT_MS);
+      const seen = watch(pipe);
+      clock.advance(TIMEOUT_MS);
+      pipe.write(REPORT, () => {});
+      await until(() => seen.text !== "" || seen.isClosed);
+      pipe.close();
+      assert.equal(seen.text, "the log.");
+
+      await using silent = await master(tcpNetwork, Buffer.from("rmq"));
+      const refused = assert.rejects(slave.connect(silent.address, TIMEOUT_MS), /no protected connection/);
+      await until(() => silent.got.length > 0);
+      clock.advance(TIMEOUT_MS);
+      await refused;
+    }),
+);

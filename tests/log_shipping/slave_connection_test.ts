@@ -4,10 +4,13 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import { ReplicationMaster, type ReplicationMasterOptions } from "../../src/log_shipping/master.ts";
+import { CLASSIC_STREAM } from "../../src/log_shipping/master_stream.ts";
 import type { BytePipe, PipeListener } from "../../src/log_shipping/pipe.ts";
 import type { SourceLog } from "../../src/log_shipping/types.ts";
 import { FrameReader } from "../../src/log_shipping/wire.ts";
+import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
+import { turns } from "../harness/until.ts";
 
 const FILE_BYTES = 10_000;
 
@@ -350,4 +353,120 @@ describe("a master", () => {
     assert.equal(master.ackedBy(2), BASE + FILE_BYTES + 200);
     await master.close();
   });
+});
+
+test("a slave is in sync once it has reported, while it lags by less than the limit", async () => {
+  const { log, connect, master } = await setUp({ maxGapBytes: 1_000_000 });
+  const silent = connect();
+  assert.deepEqual([master.inSyncCount(), master.ackedBy(1), master.slaves()[0].transferredOffset], [
+    0,
+    -1,
+    0,
+  ]);
+  silent.report(BASE);
+  const countAt = (gapBytes: number) => (log.writtenOffset = BASE + gapBytes, master.inSyncCount());
+  assert.deepEqual([999_999, 1_000_000].map(countAt), [1, 0]);
+  assert.equal(master.slaves()[0].transferredOffset, BASE);
+});
+
+test("waiting sends hear of a new slave, of progress, of a probation's end and of a loss, but not of a repeat or a close", async () => {
+  const { log, clock, connect, master } = await setUp();
+  let noticeCount = 0;
+  master.onAcked(() => noticeCount++);
+  log.write(BASE + FILE_BYTES + 300);
+  const [peer, other] = [connect(), connect()];
+  const events = [
+    () => peer.report(BASE + FILE_BYTES),
+    () => peer.report(BASE + FILE_BYTES),
+    () => clock.advance(4000),
+    () => peer.pipe.close(),
+    () => other.report(BASE + FILE_BYTES),
+    () => master.close(),
+  ];
+  assert.deepEqual(events.map((event) => (event(), noticeCount)), [1, 1, 2, 3, 4, 4]);
+  assert.deepEqual([clock.timerCount, connect().isClosed], [0, true]);
+});
+
+test("no probation holds up a slave at the end that the log had at the start, or a member of a set", async () => {
+  for (const [stream, report] of [[undefined, BASE], [{ ...CLASSIC_STREAM }, BASE + FILE_BYTES]] as const) {
+    const { log, connect, master } = await setUp({ stream });
+    log.write(BASE + FILE_BYTES + 300);
+    connect().report(report);
+    assert.equal(master.ackedBy(1), report);
+  }
+});
+
+test("a stream may refuse a connection, end a frame early, reject its slave, and hears of the end", async () => {
+  assert.ok((await setUp({ stream: { ...CLASSIC_STREAM, accept: () => undefined } })).connect().isClosed);
+  const events: string[] = [];
+  const { log, connect } = await setUp({
+    stream: {
+      ...CLASSIC_STREAM,
+      frameLimit: (offset) => offset < BASE + 100 ? BASE + 100 : Infinity,
+      accept: (transfer) => ({
+        onData: () => events.push("data") === 1 ? transfer.onReport(BASE) : transfer.reject("enough"),
+        onClose: () => events.push("close"),
+      }),
+    },
+  });
+  log.write(BASE + 300);
+  const peer = connect();
+  for (const _ of [1, 2, 3]) peer.report(0);
+  assert.deepEqual([peer.frames.map(({ bytes }) => bytes), events, peer.isClosed], [[100, 200], [
+    "data",
+    "data",
+    "close",
+  ], true]);
+});
+
+test("a log that can't be read closes the connection with an error, and a closed one gets no bytes of a late read", async () => {
+  const failures = [
+    () => assert.fail("EIO"),
+    () => Promise.reject(new Error("EIO")),
+    () => Promise.resolve(0),
+  ];
+  for (const readLog of failures) {
+    const { log, connect } = await setUp();
+    Object.assign(log, { readLog }).write(BASE + 100);
+    const peer = connect();
+    const errors = await logged(() => (peer.report(BASE), turns(1)), "error");
+    assert.deepEqual([errors.length, peer.isClosed, peer.frames], [1, true, []]);
+  }
+  const { log, connect } = await setUp();
+  log.coldBefore = Infinity;
+  log.write(BASE + 100);
+  const peer = connect();
+  peer.report(BASE);
+  peer.pipe.close();
+  await turns(1);
+  assert.deepEqual(peer.frames, []);
+});
+
+test("bytes in flight stand for a heartbeat, and a frame has at least 256 bytes whatever the batch size", async () => {
+  const { log, clock, connect } = await setUp({ batchBytes: 1 });
+  log.write(BASE + 600);
+  const peer = connect();
+  peer.takes = false;
+  peer.report(BASE);
+  clock.advance(10_000);
+  assert.deepEqual(peer.frames.map(({ bytes }) => bytes), [256, 256, 88]);
+  peer.take();
+  clock.advance(5000);
+  assert.deepEqual(peer.frames.slice(3), [{ offset: BASE + 600, bytes: 0 }]);
+});
+
+test("a write carries whole frames of at most half a megabyte", async () => {
+  for (const [batchBytes, firstWriteBytes] of [[200_000, 400_000], [1 << 20, 512 << 10]]) {
+    const { log, connect } = await setUp({ batchBytes });
+    const reads: number[] = [];
+    const readLog = (
+      _target: Buffer,
+      _at: number,
+      _offset: number,
+      bytes: number,
+    ) => (reads.push(bytes), new Promise(() => {}));
+    Object.assign(log, { logFileBytes: 1 << 30, readLog }).write(BASE + (2 << 20));
+    connect().report(BASE);
+    assert.deepEqual(reads, [firstWriteBytes]);
+  }
 });

@@ -5,14 +5,14 @@ import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import type { BytePipe, Network, PipeListener } from "../../src/log_shipping/pipe.ts";
 import { ReplicationSlave, type ReplicationSlaveOptions } from "../../src/log_shipping/slave.ts";
-import { readOffset, writeFrameHead } from "../../src/log_shipping/wire.ts";
+import { encodeReport, readOffset, writeFrameHead } from "../../src/log_shipping/wire.ts";
 import type { MessageStore, StoreOptions } from "../../src/store/message_store.ts";
+import { turnEnds } from "../fault/store_life.ts";
+import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { openStore } from "../harness/store.ts";
-import { logged } from "../harness/logged.ts";
 import { turns, until } from "../harness/until.ts";
-import { turnEnds } from "../fault/store_life.ts";
 import { fill, logBytes, probeOf } from "./parts.ts";
 
 const FILE_BYTES = 16 * 1024;
@@ -21,6 +21,7 @@ const FILE_BYTES = 16 * 1024;
 class Wire {
   readonly reports: number[] = [];
   isClosed = false;
+  isPaused = false;
   #listener!: PipeListener;
 
   readonly pipe: BytePipe = {
@@ -29,13 +30,19 @@ class Wire {
     write: (bytes) => {
       for (let at = 0; at < bytes.length; at += 8) this.reports.push(readOffset(bytes, at));
     },
-    pause: () => {},
-    resume: () => {},
+    pause: () => this.isPaused = true,
+    resume: () => this.isPaused = false,
     close: () => this.end(),
   };
 
   send(offset: number, body: Buffer = Buffer.alloc(0)): void {
     this.#listener.onData(frame(offset, body));
+  }
+
+  sendHead(offset: number, bodyBytes: number): void {
+    const head = Buffer.alloc(12);
+    writeFrameHead(head, offset, bodyBytes, 0);
+    this.#listener.onData(head);
   }
 
   /** Sends all frames of a log at once. */
@@ -475,4 +482,168 @@ describe("a slave", () => {
       assert.ok(second.isClosed);
       assert.equal(slave.state.phase, "IDLE");
     }));
+});
+
+/** A slave whose log ends at 1000, and takes any bytes. Its stream finds that the logs match unless told otherwise. */
+function scripted(given: Partial<ReplicationSlaveOptions> = {}) {
+  const clock = new ManualClock();
+  const wires: Wire[] = [];
+  const state = {
+    problem: undefined as string | undefined,
+    openCount: 0,
+    opening: Promise.resolve(),
+    refusal: undefined as object | undefined,
+  };
+  let onWatermark = () => {};
+  const store = {
+    minPhysicalOffset: 0,
+    maxPhysicalOffset: 1000,
+    replicatedOffset: 1000,
+    writtenOffset: 1000,
+    flushedOffset: 1000,
+    onWatermark: (listener: () => void) => onWatermark = listener,
+    flush: async () => {},
+    refusalOf: () => state.refusal,
+    appendReplicated() {},
+    writeReplicated() {},
+    dropUnfinished() {},
+  };
+  async function open() {
+    state.openCount++;
+    if (state.problem !== undefined) return { fits: false, problem: state.problem };
+    const { pipe } = wires[wires.push(new Wire()) - 1];
+    pipe.listen({ onData() {}, onClose() {} });
+    await state.opening;
+    return { fits: true, startOffset: store.writtenOffset, masterEnd: 5000, pipe };
+  }
+  const stream = { open, encodeReport, onHead() {}, onWritten() {} };
+  const slave = new ReplicationSlave(
+    {
+      store,
+      clock,
+      stream,
+      flushMode: "SYNC",
+      heartbeatIntervalMs: 5000,
+      housekeepingIntervalMs: 20_000,
+      ...given,
+    } as never,
+  );
+  const phases: string[] = [];
+  slave.onPhase(() => phases.push(slave.state.phase));
+  const follow = (haAddress = "master:1") => (slave.follow({ haAddress, probe: {} as never }), turns(1));
+  const after = (ms: number) => (clock.advance(ms), turns(1));
+  const flushTo = (offset: number) => (store.flushedOffset = offset, onWatermark());
+  return { slave, clock, store, state, wires, phases, follow, after, flushTo };
+}
+
+test("a slave stops reading while its disk is 64 MiB behind, and does not take that time for the master's silence", async () => {
+  const { store, wires, follow, after, flushTo } = scripted();
+  await follow();
+  const [wire] = wires;
+  const isPausedAt = (
+    unflushedBytes: number,
+  ) => (store.writtenOffset = 1000 + unflushedBytes, wire.send(1000), wire.isPaused);
+  assert.deepEqual([64 << 20, (64 << 20) + 1].map(isPausedAt), [false, true]);
+  await after(60_000);
+  flushTo(1001);
+  assert.deepEqual([wire.isClosed, wire.isPaused, wire.reports.at(-1)], [false, false, 1001]);
+});
+
+test("a mismatch counts once it is seen twice in a row, is looked at every five seconds, and is logged once a minute", async () => {
+  const { slave, state, wires, phases, follow, after } = scripted();
+  state.problem = "the logs differ";
+  await follow();
+  state.problem = undefined;
+  await after(1000);
+  state.problem = "the logs differ";
+  wires[0].end();
+  await after(100);
+  assert.deepEqual([phases, state.openCount], [["SEEKING"], 3]);
+  const errors = await logged(async () => {
+    await after(1000);
+    assert.deepEqual([phases, slave.state.problem], [["SEEKING", "REFUSING"], "the logs differ"]);
+    for (let count = 0; count < 12; count++) await after(5000);
+    state.problem = "they differ otherwise";
+    await after(5000);
+  }, "error");
+  assert.deepEqual([errors.length, state.openCount], [3, 17]);
+});
+
+test("a connection that is made for a former master, or for a store that takes nothing, is closed unused", async () => {
+  const { slave, state, wires, follow } = scripted();
+  const opening = Promise.withResolvers<void>();
+  state.opening = opening.promise;
+  await follow("first:1");
+  state.refusal = { message: "the disk is full" };
+  await follow("second:1");
+  const errors = await logged(() => (opening.resolve(), turns(1)), "error");
+  assert.deepEqual(wires.map(({ isClosed, reports }) => [isClosed, reports]), [[true, []], [true, []]]);
+  assert.deepEqual([slave.state.problem, errors.length], ["the disk is full", 1]);
+  slave.follow(undefined);
+  assert.equal(slave.state.problem, undefined);
+});
+
+test("a closed slave has no timer and no connection, follows nobody, and ignores late bytes", async () => {
+  const { slave, clock, wires, phases, follow } = scripted();
+  await follow();
+  for (const _ of [1, 2]) wires[0].send(1000);
+  slave.close();
+  wires[0].send(1000);
+  await follow("other:1");
+  assert.deepEqual([phases, wires.length, wires[0].isClosed, clock.timerCount], [
+    ["SEEKING", "FOLLOWING", "IDLE"],
+    1,
+    true,
+    0,
+  ]);
+});
+
+test("the pause before a reconnect doubles, and is short again after progress or for another master", async () => {
+  const { store, state, wires, follow, after } = scripted();
+  const pauseMs = async () => {
+    const { openCount } = state;
+    wires.at(-1)!.end();
+    let ms = 0;
+    for (; state.openCount === openCount && ms < 9000; ms += 100) await after(100);
+    return ms;
+  };
+  await follow();
+  assert.deepEqual([await pauseMs(), await pauseMs(), (wires.at(-1)!.send(1000), await pauseMs())], [
+    100,
+    200,
+    400,
+  ]);
+  store.writtenOffset++;
+  wires.at(-1)!.send(1000);
+  assert.deepEqual([await pauseMs(), await pauseMs(), (await follow("other:1"), await pauseMs())], [
+    100,
+    200,
+    100,
+  ]);
+});
+
+test("only an empty log takes a frame at the offset that it asked for, and no log takes one of a negative size", async () => {
+  const followsAt = async (offset: number, log: object, startAtLastFile = false) => {
+    const { slave, store, wires, follow } = scripted({ startAtLastFile });
+    Object.assign(store, log);
+    await follow();
+    wires[0].send(offset);
+    return slave.state.phase === "FOLLOWING";
+  };
+  const empty = { maxPhysicalOffset: 0, replicatedOffset: 0 };
+  assert.deepEqual([
+    await followsAt(1000, empty),
+    await followsAt(2000, { ...empty, writtenOffset: 0 }, true),
+  ], [true, true]);
+  assert.deepEqual([
+    await followsAt(2000, empty, true),
+    await followsAt(2000, { ...empty, writtenOffset: 0 }),
+    await followsAt(1000, { ...empty, replicatedOffset: 5 }),
+    await followsAt(1000, { maxPhysicalOffset: 500, replicatedOffset: 500 }),
+  ], Array(4).fill(false));
+
+  const { slave, wires, follow } = scripted();
+  await follow();
+  wires[0].sendHead(1000, -1);
+  assert.match(slave.state.problem!, /a frame of -1 bytes/);
 });

@@ -73,3 +73,48 @@ test("a log that ends before the master's begins is refused", () =>
   withLogs(4, [2, 0, 20], async (_, find) => {
     assert.match(JSON.stringify(await find(epochs([1, 0]), epochs([1, 0]), 32768)), /move its store away/);
   }));
+
+/** Each letter is a record of 10 bytes, and a dot is filler. Files have 40 bytes. */
+async function partingOf(ours: string, theirs: string, masterEpochs: Epoch[], minOffset = 0) {
+  const recordIn = (log: string, offset: number) =>
+    /\w/.test(log[offset / 10] ?? "") ? Uint8Array.of(log.charCodeAt(offset / 10)) : undefined;
+  const log = {
+    minPhysicalOffset: 0,
+    writtenOffset: ours.length * 10,
+    logFileBytes: 40,
+    recordBefore(offset: number) {
+      const count = ours.slice(0, Math.floor(offset / 10)).replace(/\.+$/, "").length;
+      return count === 0 ? undefined : { physicalOffset: (count - 1) * 10, totalBytes: 10 };
+    },
+    readWrittenRecord: (offset: number) => recordIn(ours, offset),
+  };
+  const record = async (
+    offset: number,
+  ) => (assert.ok(offset >= minOffset, "it has expired"), recordIn(theirs, offset));
+  const found = await findDivergence(log, epochs([1, 0]), {
+    epochs: masterEpochs,
+    endOffset: theirs.length * 10,
+    minOffset,
+    record,
+  });
+  return "problem" in found ? "refused" : `${found.offset}${found.isSurprise ? "!" : ""}`;
+}
+
+test("a filler counts as common only if the master's file ends there too", async () => {
+  const fromNextFile = epochs([1, 0], [2, 40]);
+  assert.deepEqual([
+    await partingOf("ab..x", "ab..y", fromNextFile),
+    await partingOf("ab..x", "abc.y", fromNextFile),
+  ], ["40", "20!"]);
+  assert.equal(await partingOf("ab..x", "ab..y", epochs([1, 0], [2, 30])), "20!");
+});
+
+test("records that agree beyond the proposed end are kept, and nothing before the master's start is compared", async () => {
+  assert.equal(await partingOf("abcd", "abcx", epochs([1, 0], [2, 10])), "30");
+  assert.equal(await partingOf("abcdx", "abcdy", epochs([1, 0], [2, 40]), 40), "40");
+  assert.equal(await partingOf("abcdex", "abcdeyz", epochs([1, 0]), 40), "50!");
+  assert.deepEqual([
+    await partingOf("x", "y", epochs([1, 0], [2, 0])),
+    await partingOf("x", "y", epochs([2, 0])),
+  ], ["0", "refused"]);
+});

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import type { Epoch } from "../../../src/log_shipping/controlled/epochs.ts";
-import { SetMasterStream } from "../../../src/log_shipping/controlled/master_stream.ts";
+import { CLOSED_STREAM, SetMasterStream } from "../../../src/log_shipping/controlled/master_stream.ts";
 import { SetSlaveStream } from "../../../src/log_shipping/controlled/slave_stream.ts";
 import {
   decodeHistory,
@@ -262,4 +262,36 @@ test("a frame stays within its epoch, and a heartbeat names the epoch of the las
     0,
     250,
   ]]);
+});
+
+test("an empty slave begins at the master's first file, and leaves no timer", async () => {
+  const slave = new Slave();
+  Object.assign(slave.store, { writtenOffset: 0, maxPhysicalOffset: 0 });
+  const opening = slave.stream.open({
+    connect: async () => slave.pipe = new Pipe(),
+    check() {},
+    probe: {
+      range: async () => ({ minOffset: 10_000, endOffset: 25_000 }),
+      logFileBytes: async () => 10_000,
+    } as never,
+  });
+  await turns(1);
+  slave.pipe.listener.onData(encodeHistory({ epochs: epochsOf("2-5000 3-20000"), endOffset: 25_000 }));
+  const { pipe, ...result } = await opening;
+  assert.deepEqual([result, slave.epochs.entries, slave.clock.timerCount], [
+    { fits: true, startOffset: 10_000, masterEnd: 25_000 },
+    epochsOf("2-5000"),
+    0,
+  ]);
+
+  const heard: string[] = [];
+  pipe!.listen({ onData: (bytes) => heard.push(`${bytes}`), onClose: (reason) => heard.push(reason) });
+  await turns(1);
+  slave.pipe.listener.onData(Buffer.from("the log"));
+  slave.pipe.listener.onClose("reset");
+  assert.deepEqual(heard, ["the log", "reset"]);
+});
+
+test("a slave of a set accepts no connection to its own replication port", () => {
+  assert.equal(CLOSED_STREAM.accept({} as never, new Pipe()), undefined);
 });

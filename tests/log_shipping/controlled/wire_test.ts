@@ -40,3 +40,51 @@ test("a classic peer and a malformed history are rejected with their reason", ()
   bytes.writeInt32BE(12 << 20, 4);
   assert.throws(() => wire.decodeHistory(bytes), /malformed/);
 });
+
+test("a hello keeps each flag, and a read with several reports gives the last", () => {
+  const hello = { memberId: 1, isLearner: false, copiesTables: true };
+  assert.deepEqual(
+    read(Buffer.concat([wire.encodeHello(hello), wire.encodeReport(1), wire.encodeReport(2)])),
+    [hello, 2],
+  );
+  assert.throws(() => read(Buffer.of(0, 0, 0, 3)), /enableControllerMode/);
+  assert.throws(() => read(wire.encodeHello({ ...hello, memberId: 2 ** 53 })), /no member id/);
+});
+
+test("a history has its last epoch in its head, and from none to a thousand entries", () => {
+  const historyOf = (length: number) => ({
+    endOffset: 0,
+    epochs: Array.from({ length }, (_, epoch) => ({ epoch, startOffset: 0 })),
+  });
+  for (const length of [0, 1000]) {
+    const bytes = wire.encodeHistory(historyOf(length));
+    assert.deepEqual([wire.decodeHistory(bytes), bytes.readInt32BE(16)], [historyOf(length), length - 1]);
+    assert.deepEqual([3, 19].map((end) => wire.decodeHistory(bytes.subarray(0, end))), [
+      undefined,
+      undefined,
+    ]);
+  }
+  assert.throws(() => wire.decodeHistory(Buffer.alloc(4)), /enableControllerMode/);
+  for (const [at, value] of [[4, 5], [4, -12], [4, 12 * 1001], [8, -1]]) {
+    const bytes = wire.encodeHistory(historyOf(1));
+    bytes.writeInt32BE(value, at);
+    assert.throws(() => wire.decodeHistory(bytes), /malformed/);
+  }
+});
+
+test("a frame's head reads back at any place, Apache's offset -1 is the start, and other bytes are no frame", () => {
+  const { SET_HEAD } = wire;
+  const bytes = Buffer.alloc(40 + SET_HEAD.bytes);
+  wire.writeSetHead(bytes, 1, 2, 40, { epoch: 3, startOffset: 4 }, 5);
+  const head = bytes.subarray(40);
+  const readers = [
+    SET_HEAD.offsetOf,
+    SET_HEAD.bodyBytesOf,
+    SET_HEAD.epochOf,
+    SET_HEAD.epochStartOf,
+    SET_HEAD.confirmedOf,
+  ];
+  assert.deepEqual(readers.map((readFrom) => readFrom(head)), [1, 2, 3, 4, 5]);
+  assert.equal(SET_HEAD.offsetOf(head.fill(0xff)), 0);
+  assert.throws(() => SET_HEAD.bodyBytesOf(head), /something other than its log/);
+});

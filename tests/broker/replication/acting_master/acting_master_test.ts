@@ -1,13 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ActingMaster } from "../../../../src/broker/replication/acting_master/acting_master.ts";
+import {
+  ActingMaster,
+  type ActingService,
+} from "../../../../src/broker/replication/acting_master/acting_master.ts";
+import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { turns } from "../../../harness/until.ts";
 
 const LOOK_MS = 1000;
 
-function newActing() {
+function newActing(firstServices: ActingService[] = []) {
   const clock = new ManualClock();
   const events: string[] = [];
   const world = {
@@ -31,7 +35,7 @@ function newActing() {
     isFree: () => world.isFree,
     memberIds: () => Promise.resolve(world.ids),
     isMasterThere: () => world.asking ?? Promise.resolve(world.isMasterThere),
-    services: [service("a"), service("b")],
+    services: [...firstServices, service("a"), service("b")],
   });
   acting.start();
   const looks = async (count: number) => {
@@ -183,4 +187,69 @@ test("false announcements use up the pause budget until a master returns", async
   await looks(50);
   assert.equal(acting.isActing, false, "it has a minute again");
   await acting.stop();
+});
+
+test("a service that fails to start or to stop is logged, and holds up no other", async () => {
+  const { acting, clock, events, looks } = newActing([{
+    start: () => assert.fail("at the start"),
+    stop: async () => assert.fail("at the stop"),
+  }]);
+  const errors = await logged(async () => {
+    await looks(2);
+    await acting.stop();
+  });
+  assert.deepEqual([errors.length, events, acting.isBusy, clock.timerCount], [
+    2,
+    ["start a", "start b", "stop a", "stop b"],
+    false,
+    0,
+  ]);
+});
+
+test("a master that answers is logged once each time it hides", async () => {
+  const { world, looks } = newActing();
+  const warnings = await logged(async () => {
+    for (const isMasterThere of [false, true, true, false, true]) {
+      world.isMasterThere = isMasterThere;
+      await looks(1);
+    }
+  });
+  assert.equal(warnings.length, 2);
+});
+
+test("a check that a master's return or a stop has overtaken starts no service", async () => {
+  for (const isStop of [false, true]) {
+    const { acting, events, world, looks } = newActing();
+    await looks(1);
+    const answer = Promise.withResolvers<boolean>();
+    world.asking = answer.promise;
+    await looks(1);
+    if (isStop) void acting.stop();
+    else world.isFree = false;
+    answer.resolve(false);
+    await turns(2);
+    assert.deepEqual(events, []);
+  }
+});
+
+test("a pause uses up what it has lasted, regains a quarter of the time since, and needs five seconds", () => {
+  const { acting, clock } = newActing();
+  const pauseFor = (ms: number) => {
+    const pause = acting.yield();
+    if (pause === undefined) return false;
+    clock.holdUp(ms);
+    pause.end();
+    return true;
+  };
+  assert.deepEqual([pauseFor(55_000), pauseFor(90_000), pauseFor(0)], [true, true, false]);
+  clock.holdUp(19_996);
+  assert.equal(pauseFor(0), false);
+  clock.holdUp(4);
+  assert.equal(pauseFor(0), true);
+});
+
+test("a repeated announcement does not lengthen a pause, and finds no budget once that has lapsed", () => {
+  const { acting, clock } = newActing();
+  const pausesAfter = (ms: number) => (clock.holdUp(ms), acting.yield() !== undefined);
+  assert.deepEqual([0, 59_999, 1].map(pausesAfter), [true, true, false]);
 });

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { onAnnouncement } from "../../../../src/broker/replication/acting_master/announcement.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { ResponseError } from "../../../../src/protocol/response_error.ts";
 import { RemotingIoError } from "../../../../src/remoting/errors.ts";
-import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 
 const LAST = { address: "10.0.0.1:10911", haAddress: "10.0.0.1:10912" };
@@ -83,4 +83,23 @@ test("an announcement is rejected once the pause budget is used up", async () =>
     code: ResponseCode.SYSTEM_BUSY,
   });
   assert.deepEqual(told, []);
+});
+
+test("either known address is enough, and a slave that never acts only takes the addresses", async () => {
+  const stranger = new MemoryConnection({ remote: "10.0.0.3:4000" });
+  const { announced, told } = newSlave({ hasNoMaster: false });
+  await announced({ ...LAST, address: undefined, ...NAME }, stranger);
+  await announced({ ...MOVED, address: LAST.address, ...NAME }, stranger);
+  assert.deepEqual(told, [LAST.haAddress, MOVED.haAddress]);
+
+  const replicaSet = {
+    lastMaster: { haAddress: LAST.haAddress },
+    announced: (haAddress: string) => told.push(haAddress),
+  };
+  const passive = onAnnouncement({ brokerName: "broker-a", replicaSet } as never);
+  await passive({ ...LAST, ...NAME }, stranger);
+  await assert.rejects(passive({ ...MOVED, address: undefined, ...NAME }, stranger), {
+    code: ResponseCode.NO_PERMISSION,
+  });
+  assert.equal(told.length, 3);
 });

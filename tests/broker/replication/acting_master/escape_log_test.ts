@@ -4,6 +4,7 @@ import { test } from "node:test";
 import type { Outcome } from "../../../../src/broker/durability/durability.ts";
 import { EscapeLog } from "../../../../src/broker/replication/acting_master/escape_log.ts";
 import { StoreRefusedError } from "../../../../src/store/types.ts";
+import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { draft } from "../../../harness/store.ts";
 import { turns } from "../../../harness/until.ts";
@@ -170,4 +171,45 @@ test("an unused retry turn expires", async () => {
   assert.throws(() => append("next", "U"), StoreRefusedError);
   clock.advance(1000);
   append("next", "U");
+});
+
+test("messages that fail together pause their topic once, which is logged once, and a new opening forgets it", async () => {
+  const { clock, log, sent, append } = newLog();
+  const warnings = await logged(async () => {
+    for (const name of ["a", "b"]) append(name);
+    for (const { fail } of sent) fail();
+    await turns(1);
+    clock.advance(500);
+    append("c");
+    sent[2].fail();
+    await turns(1);
+  });
+  assert.equal(warnings.length, 1);
+  assert.throws(() => append("d"), StoreRefusedError);
+  log.open();
+  append("d");
+});
+
+test("a log takes nothing before it is opened, tells of a loss as of a watermark, and flushes only when it is empty", async () => {
+  assert.throws(() => new EscapeLog({} as never).append(draft("T", "x")), /not acting as master/);
+  const { log, sent, outcomes, append } = newLog();
+  for (const name of ["a", "b", "c"]) append(name);
+  log.onWatermark(() => outcomes.push("watermark"));
+  log.onLoss(() => outcomes.push("loss"));
+  void log.flush().then(() => outcomes.push("flushed"));
+  const after = async (event: () => void) => (event(), await turns(1), outcomes.splice(0).join());
+  assert.deepEqual([await after(sent[2].store), await after(sent[0].store), await after(sent[1].fail)], [
+    "",
+    "a STORED,watermark",
+    "loss,b lost,c lost,watermark,flushed",
+  ]);
+});
+
+test("body and properties may fill 32 MiB exactly", () => {
+  const { log } = newLog();
+  const append = (length: number, properties: string) =>
+    log.append({ ...draft("T", ""), body: { length } as Uint8Array, properties });
+  append((32 << 20) - 3, "a");
+  append(1, "b");
+  assert.throws(() => append(0, "c"), /too many bytes/);
 });

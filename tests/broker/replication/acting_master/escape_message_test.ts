@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { escaping, sendRequestOf } from "../../../../src/broker/replication/acting_master/escape_message.ts";
-import { HALF_TOPIC } from "../../../../src/broker/transactions/half.ts";
 import { TIMER_TOPIC } from "../../../../src/broker/schedule/timer_request.ts";
+import { HALF_TOPIC } from "../../../../src/broker/transactions/half.ts";
 import { encodeProperties, parseProperties } from "../../../../src/protocol/message/properties.ts";
 import { SysFlag } from "../../../../src/protocol/message/sys_flag.ts";
 import type { MessageDraft } from "../../../../src/store/types.ts";
@@ -104,4 +104,26 @@ test("the send request keeps the message's fields and prevents dead-lettering", 
   assert.equal(request.maxReconsumeTimes, 0x7fffffff);
   assert.equal(request.flag, 5);
   assert.equal(request.bornTimestamp, made.bornTimestampMs);
+});
+
+test("only a retry topic with another original falls back, and a key without a group names no topic", () => {
+  const fallbacks = [
+    messageOf("%RETRY%g", {}),
+    messageOf("%RETRY%g", { RETRY_TOPIC: "%RETRY%g" }),
+    messageOf(REVIVE, {}),
+    messageOf(HALF_TOPIC, {}),
+  ];
+  assert.deepEqual(fallbacks.flatMap(({ fallbackTopics }) => fallbackTopics), []);
+  assert.deepEqual(
+    messageOf(TIMER_TOPIC, { REAL_TOPIC: "%RETRY%g", RETRY_TOPIC: "T", PGROUP: "p" }).fallbackTopics,
+    ["T"],
+  );
+  assert.equal(messageOf(HALF_TOPIC, { REAL_TOPIC: "T" }).properties.TRAN_MSG, "true");
+});
+
+test("a forwarded message is a single ordinary one of its own producer group", () => {
+  const propertyMap = new Map([["PGROUP", "p"]]);
+  const made = { ...draft("T", "body"), propertyMap };
+  const { producerGroup, batch, unitMode } = sendRequestOf(made, escaping(made, REVIVE), 2, "inner");
+  assert.deepEqual([producerGroup, batch, unitMode], ["p", false, false]);
 });

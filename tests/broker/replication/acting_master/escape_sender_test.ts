@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EscapeRoutes } from "../../../../src/broker/replication/acting_master/escape_routes.ts";
 import { EscapeSender } from "../../../../src/broker/replication/acting_master/escape_sender.ts";
-import type { TopicRouteData } from "../../../../src/protocol/bodies/topic_route.ts";
-import { ResponseError } from "../../../../src/protocol/response_error.ts";
-import { RemotingIoError } from "../../../../src/remoting/errors.ts";
-import type { Command, OutgoingRequest } from "../../../../src/remoting/command.ts";
-import { ResponseCode } from "../../../../src/protocol/response_code.ts";
-import { encodeProperties } from "../../../../src/protocol/message/properties.ts";
 import { Perm } from "../../../../src/protocol/bodies/topic_config.ts";
+import type { TopicRouteData } from "../../../../src/protocol/bodies/topic_route.ts";
+import { encodeProperties } from "../../../../src/protocol/message/properties.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import { ResponseError } from "../../../../src/protocol/response_error.ts";
+import type { Command, OutgoingRequest } from "../../../../src/remoting/command.ts";
+import { RemotingIoError } from "../../../../src/remoting/errors.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { draft } from "../../../harness/store.ts";
@@ -170,4 +170,47 @@ test("name servers are asked again after some seconds, and after a failure", asy
   await assert.rejects(sender.send(draft("T", "x")));
   await assert.rejects(sender.send(draft("T", "x")));
   assert.equal(asked.length, 3);
+});
+
+test("a message is tried at three masters at most, in the order of their names", async () => {
+  const names = ["broker-e", "broker-c", "broker-d", "broker-b"];
+  const { sender, sent, answers } = newSender({ T: routeOf(...names.map((name) => ({ name }))) });
+  for (const name of names) answers.set(`${name}:1`, ResponseCode.SYSTEM_BUSY);
+  for (const _ of [1, 2]) {
+    await assert.rejects(sender.send(draft("T", "x")), { code: ResponseCode.SYSTEM_BUSY, message: "no" });
+  }
+  assert.equal(sent.map(({ address }) => address[7]).join(""), "bcdcde");
+});
+
+test("a retry goes where its own topic is, and an ack to any master if none has the popped topic", async () => {
+  const { sender, sent } = newSender({ "%RETRY%g": routeOf(C), "T": routeOf(B), [REVIVE]: routeOf(B) });
+  const withProperty = (topic: string, name: string, value: string) => ({
+    ...draft(topic, "x"),
+    propertyMap: new Map([[name, value]]),
+  });
+  await sender.send(withProperty("%RETRY%g", "RETRY_TOPIC", "T"));
+  await sender.send(withProperty(REVIVE, "UNIQ_KEY", "U@0@1@g@1@broker-a@ck"));
+  assert.deepEqual(sent.map(({ address }) => address), ["broker-c:1", "broker-b:1"]);
+  await assert.rejects(
+    newSender({}).sender.send(withProperty(REVIVE, "UNIQ_KEY", "U@0@1@g@1@broker-a@ck")),
+    /no other master/,
+  );
+});
+
+test("keys spread over the masters, keep theirs when another is added, and ignore the answers of a former one", () => {
+  const clock = new ManualClock();
+  const routes = new EscapeRoutes({ clock, brokerName: "broker-a" } as never);
+  const [b, c, d] = ["b", "c", "d"].map((brokerName) => ({ brokerName, address: "", writeQueueCount: 1 }));
+  const keys = ["one", "T0", "T1", "T2", "T3"];
+  const chosen = keys.map((key) => routes.stickyTarget([b, c], key));
+  assert.deepEqual([new Set(chosen), keys.map((key) => routes.stickyTarget([d, b, c], key))], [
+    new Set([b, c]),
+    chosen,
+  ]);
+  routes.noteAnswer(d, "one", false);
+  clock.advance(5000);
+  assert.equal(routes.stickyTarget([b, c, d], "one"), chosen[0]);
+  routes.noteAnswer(chosen[0]!, "one", false);
+  clock.advance(5000);
+  assert.equal(routes.stickyTarget([chosen[0]!, d, chosen[0] === b ? c : b], "one"), d);
 });

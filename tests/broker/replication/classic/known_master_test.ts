@@ -119,3 +119,25 @@ test("announced addresses are used before the master registers", () => {
   configured.announced("10.0.0.9:10912", "10.0.0.9:10911");
   assert.equal(configured.haAddress, "192.168.0.1:1000");
 });
+
+test("a master is hidden only while some name server answers without it", () => {
+  const { master } = watched();
+  const isHiddenAfter = (event: () => void) => (event(), master.isHidden);
+  assert.deepEqual(
+    [() => {}, () => master.answered("n1", {}), () => master.lost("n1"), () => master.answered("n1", MASTER)]
+      .map(isHiddenAfter),
+    [false, true, false, false],
+  );
+});
+
+test("a new replication address is followed, and an answer without one keeps the last", async () => {
+  const { master, changes } = watched();
+  const warnings = await logged(() => {
+    for (const haServerAddr of ["10.0.0.1:1", "10.0.0.1:2", undefined]) {
+      master.answered("n1", { ...MASTER, haServerAddr });
+    }
+  });
+  assert.deepEqual([master.haAddress, changes(), warnings], ["10.0.0.1:2", 2, []]);
+  master.announced("10.0.0.9:2", undefined);
+  assert.equal(master.lastAddress, MASTER.masterAddr, "it is still registered");
+});

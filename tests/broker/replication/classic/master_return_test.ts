@@ -2,29 +2,30 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
 import { Groups } from "../../../../src/broker/groups/groups.ts";
-import { JsonFile } from "../../../../src/broker/state/json_file.ts";
-import { MissingLogNote } from "../../../../src/broker/replication/classic/replica_files.ts";
+import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
+import { OffsetResets } from "../../../../src/broker/offsets/offset_resets.ts";
 import {
   type MasterReturnOptions,
   returnToService,
 } from "../../../../src/broker/replication/classic/master_return.ts";
-import { OffsetResets } from "../../../../src/broker/offsets/offset_resets.ts";
+import { MissingLogNote } from "../../../../src/broker/replication/classic/replica_files.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { Topics } from "../../../../src/broker/topics/topics.ts";
+import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
 import { topicConfig } from "../../../../src/protocol/bodies/topic_config.ts";
+import { asBuffer, measureRecord, writeRecord } from "../../../../src/protocol/message/record.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import { ResponseError } from "../../../../src/protocol/response_error.ts";
 import type { Command, OutgoingRequest } from "../../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../../src/remoting/errors.ts";
-import { asBuffer, measureRecord, writeRecord } from "../../../../src/protocol/message/record.ts";
 import { encodeTimerCheckpoint } from "../../../../src/store/timer/timer_checkpoint.ts";
-import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
-import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { logged } from "../../../harness/logged.ts";
-import { draft } from "../../../harness/store.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
+import { draft } from "../../../harness/store.ts";
 import { SYSTEM_TOPICS } from "../../../harness/system_topics.ts";
 
 const SLAVE = "10.0.0.2:10911";
@@ -800,4 +801,146 @@ test("a slave that can't act as master is not asked for delivery progress", asyn
   for (const code of [RequestCode.EXCHANGE_BROKER_HA_INFO, RequestCode.GET_ALL_DELAY_OFFSET]) {
     assert.ok(!asked.includes(code));
   }
+});
+
+const SLAVES_TABLES = {
+  topics: '{"topicConfigTable":{"U":{"topicName":"U"}},"deletedTopics":{"gone":7}}',
+  offsets: '{"offsetTable":{"U@g":{0:3},"U@CID_RMQ_SYS_TRANS":{0:3}}}',
+  checkpoint: new Uint8Array(56),
+};
+
+test("a master with a new disk saves its slave's tables before it fetches the log", async () => {
+  const steps: string[] = [];
+  const step = (name: string) => () => void steps.push(name);
+  const restored = async (ownEnd: number, own: string[], givesUpSlaveLog = false) => {
+    const { options, slaves, offsets } = master(ownEnd, {
+      givesUpSlaveLog,
+      topics: {
+        table: new Map(["system", ...own].map((name) => [name, {}])),
+        isSystemTopic: (name: string) => name === "system",
+        adopt: step("topics"),
+        mappings: { adopt: step("mappings") },
+        has: () => false,
+      } as never,
+      groups: {
+        table: { groups: new Map(["TOOLS_CONSUMER", ...own].map((name) => [name, {}])) },
+        adopt: step("groups"),
+        flush: step("save groups"),
+      } as never,
+      deletedTopics: { adopt: step("deletions"), flush: step("save deletions") } as never,
+      modesFile: { write: step("modes") },
+      timers: { adoptCheckpoint: step("checkpoint"), adoptMetrics: step("metrics") } as never,
+      takeUsers: async () => step("users")(),
+      fetchLog: async () =>
+        step(`log, with ${["g", "CID_RMQ_SYS_TRANS"].map((group) => offsets.query(group, "U", 0))}`)(),
+    });
+    slaves.set(SLAVE, { log: [0, 1500], ...SLAVES_TABLES });
+    await returnToService(options);
+    return steps.splice(0).join("; ");
+  };
+  const rest = "modes; checkpoint; metrics; users; log, with 3,-1";
+  assert.equal(
+    await restored(0, []),
+    `mappings; topics; deletions; save deletions; groups; save groups; ${rest}`,
+  );
+  assert.equal(await restored(0, ["own"]), `deletions; save deletions; ${rest}`);
+  assert.deepEqual([await restored(1000, []), await restored(0, [], true)], [
+    "users; log, with -1,-1",
+    "users",
+  ]);
+});
+
+test("the log comes from the slave that has most, and may begin where the master's ends", async () => {
+  const other = "10.0.0.3:10911";
+  const { options, slaves, fetched } = master(1000, { slaves: [SLAVE, other] });
+  slaves.set(SLAVE, { log: [0, 1200] }).set(other, { log: [1000, 1500] });
+  await returnToService(options);
+  assert.deepEqual(fetched, [1500]);
+});
+
+test("a log that was another master's counts as found only at that broker, or at one that has copied past it", async () => {
+  const other = "10.0.0.3:10911";
+  const starts = async (address: string, end: number) => {
+    const { options, slaves } = master(1000, { slaves: [address] });
+    options.lacking.note({ slave: SLAVE, endOffset: 900, asMasterFrom: 1000 });
+    slaves.set(address, { log: [0, end] });
+    return await returnToService(options).then(() => true, () => false);
+  };
+  assert.deepEqual([
+    await starts(SLAVE, 900),
+    await starts(SLAVE, 899),
+    await starts(other, 1000),
+    await starts(other, 1001),
+  ], [true, false, false, true]);
+});
+
+test("a master that gives up its slaves' logs waits for none, and fetches no older keys", async () => {
+  const { options, slaves } = master(1000, {
+    givesUpSlaveLog: true,
+    mayLackEnd: true,
+    slaves: [SLAVE, "silent:1"],
+  });
+  Object.assign(options.store.compacted, { gaps: () => assert.fail("the older keys") });
+  slaves.set(SLAVE, { log: [0, 1500] });
+  const errors = await logged(() => returnToService(options), "error");
+  assert.match(errors.join(), /^slave silent:1 does not respond/);
+  options.givesUpSlaveLog = options.mayLackEnd = false;
+  assert.deepEqual(
+    await logged(() => assert.rejects(returnToService(options), /the older keys/), "error"),
+    [],
+  );
+});
+
+test("a fault of the master itself fails its start, wherever it happens, and a stop is not taken for a failed fetch", async () => {
+  const announcement = {
+    masterHaAddress: "10.0.0.1:1",
+    masterFlushOffset: 0,
+    masterAddress: "10.0.0.1:2",
+    brokerName: "broker-a",
+  };
+  const startWith = (failingCode: number, error: Error) => {
+    const { options, slaves } = master(1000, { announcement });
+    slaves.set(SLAVE, { log: [0, 900] });
+    const { request } = options.client;
+    options.client.request = (address, asked, timeoutMs) =>
+      asked.code === failingCode ? Promise.reject(error) : request(address, asked, timeoutMs);
+    return returnToService(options);
+  };
+  for (
+    const code of [
+      RequestCode.GET_BROKER_CONFIG,
+      RequestCode.EXCHANGE_BROKER_HA_INFO,
+      RequestCode.GET_ALL_CONSUMER_OFFSET,
+    ]
+  ) {
+    await assert.rejects(startWith(code, new TypeError("a bug")), /a bug/);
+    for (
+      const error of [new RemotingIoError("no answer"), new ResponseError(ResponseCode.SYSTEM_ERROR, "no")]
+    ) {
+      assert.match((await logged(() => startWith(code, error))).join(), /slave 10\.0\.0\.2:10911: no/);
+    }
+  }
+  const stopping = new AbortController();
+  const { options, slaves } = master(1000, {
+    stopping: stopping.signal,
+    fetchLog: async () => (stopping.abort(new Error("stopped")), assert.fail()),
+  });
+  slaves.set(SLAVE, { log: [0, 1500] });
+  await assert.rejects(returnToService(options), { message: "stopped" });
+});
+
+test("another master's cluster name counts although it has a haMasterAddress, and a note that fails hides no refusal", async () => {
+  const { options, slaves } = master(1000);
+  slaves.set(SLAVE, {
+    log: [0, 900],
+    isMaster: true,
+    configuration: "brokerClusterName=other\nhaMasterAddress=x:1",
+  });
+  await returnToService(options);
+  slaves.set(SLAVE, { log: [0, 900], isMaster: true });
+  options.lacking.note = () => assert.fail("the disk is full");
+  const errors = await logged(() =>
+    assert.rejects(returnToService(options), /is the master of broker-a now/)
+  );
+  assert.match(errors.join(), /the disk is full/);
 });

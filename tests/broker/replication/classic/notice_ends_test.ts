@@ -7,6 +7,7 @@ import { UNCONFIRMED_SLAVES_FIELD } from "../../../../src/protocol/headers/membe
 import { IS_RESET_FIELD } from "../../../../src/protocol/headers/offset.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { LATER } from "../../../../src/remoting/request.ts";
+import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { turns } from "../../../harness/until.ts";
 
@@ -155,4 +156,36 @@ test("a slave asks a master without notices again only after reconnecting, and n
   assert.equal(await after(() => listener.listen()), "");
   world.mayCopy = true;
   assert.equal(await retry(), "ask -1");
+});
+
+test("the slaves that miss changes are logged when they differ from the last time", async () => {
+  const known = ["slave:9"];
+  const { change } = newMaster(known);
+  const lines = await logged(async () => {
+    for (const more of [[], [], ["slave:8"]]) {
+      known.push(...more);
+      await change()();
+    }
+  });
+  assert.deepEqual(lines.map((line) => /slave (\S+)\. /.exec(line)![1]), ["slave:9", "slave:8;slave:9"]);
+});
+
+test("a slave that connects during a change confirms nothing by an old count, and its end answers its request", async () => {
+  const { change, connect } = newMaster(["slave:1", "slave:2"]);
+  const first = connect(1);
+  const changed = change();
+  await changed();
+  const second = connect(2);
+  const held = second.report(1);
+  first.report(1);
+  assert.deepEqual([await changed(), await held()], [undefined, WAITS]);
+  second.close();
+  assert.equal(await held(), "1");
+});
+
+test("a slave that does not say who it is, as one of 0.2.0, is waited for but never named", async () => {
+  const { seen, change, connect } = newMaster();
+  connect(1, "x".repeat(301));
+  const changed = change();
+  assert.deepEqual([await changed(), await changed(WAIT_MS), seen.connectCount], [WAITS, undefined, 0]);
 });

@@ -5,10 +5,10 @@ import { type OtherMaster, OtherMasters } from "../../../../src/broker/replicati
 import { encodeClusterInfo } from "../../../../src/protocol/bodies/cluster_info.ts";
 import { encodeKvTable } from "../../../../src/protocol/bodies/kv_table.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
-import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
-import type { RemotingClient } from "../../../../src/remoting/client.ts";
-import { RemotingIoError } from "../../../../src/remoting/errors.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import type { RemotingClient } from "../../../../src/remoting/client.ts";
+import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
+import { RemotingIoError } from "../../../../src/remoting/errors.ts";
 import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
@@ -293,3 +293,45 @@ for (const host of ["fd00::2", "[fd00::2]"]) {
     others.stop();
   });
 }
+
+test("a slave or a master of another set at a suspect's address raises no alarm", async () => {
+  const sound = configurationAt(OTHER);
+  for (
+    const other of [
+      sound.replace("broker-a", "broker-b"),
+      sound.replace("brokerId=0", "brokerId=1"),
+      sound.replace("SYNC_MASTER", "SLAVE"),
+    ]
+  ) {
+    const { others, shown, brokers, pass } = world([OTHER]);
+    others.start();
+    brokers.set(OTHER, other);
+    shown.set("ns2:9876", OTHER);
+    await pass(7);
+    assert.equal(others.count, 0, other);
+    others.stop();
+  }
+});
+
+test("a master that is stopping does not step down, and a silent one is forgotten a minute after its last listing", async () => {
+  const stopping = world([OTHER]);
+  stopping.brokers.set(OTHER, configurationAt(OTHER));
+  stopping.shown.set("ns2:9876", OTHER);
+  stopping.others.start();
+  await stopping.pass(6);
+  const passing = stopping.pass(1);
+  stopping.others.stop();
+  await passing;
+  assert.deepEqual(stopping.replaced, []);
+
+  const { others, shown, brokers, pass, registrations } = world();
+  others.start();
+  brokers.set(OTHER, configurationAt(OTHER));
+  shown.set("ns1:9876", OTHER);
+  await pass(70);
+  assert.deepEqual([others.count, registrations()], [1, 1], "it shows itself only while the other is listed");
+  brokers.clear();
+  await pass(63);
+  assert.equal(others.count, 0);
+  others.stop();
+});

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { KnownSlaves, MissingLogNote } from "../../../../src/broker/replication/classic/replica_files.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
 
@@ -73,4 +73,36 @@ test("a log that has not grown since another broker was master may be missing me
   assert.equal(open().beyond(1000)?.slave, "10.0.0.2:10911");
   assert.equal(open().beyond(900)?.slave, "10.0.0.2:10911", "a power cut has taken its end");
   assert.equal(open().beyond(1100), undefined);
+});
+
+test("a broker that follows the new master lacks only that master's tail, and a forgotten range is written once", () => {
+  const { files } = directory();
+  const open = () =>
+    new MissingLogNote(new JsonFile(files, new ManualClock(), "/rmq/lacking.json"), "broker-a@C");
+  const writes = (change: (note: MissingLogNote) => void) => {
+    const note = open();
+    files.remove("/rmq/lacking.json.bak");
+    change(note);
+    return files.stat("/rmq/lacking.json.bak") !== undefined;
+  };
+  open().followsNow();
+  open().forget();
+  assert.deepEqual(files.list("/rmq"), []);
+  open().note({ slave: "s:1", endOffset: 800, asMasterFrom: 0 });
+  assert.deepEqual([writes((note) => note.followsNow()), writes((note) => note.followsNow())], [true, false]);
+  assert.deepEqual([open().beyond(799)?.asMasterFrom, open().beyond(800)], [-1, undefined]);
+  assert.deepEqual([writes((note) => note.forget()), writes((note) => note.forget()), open().beyond(0)], [
+    true,
+    false,
+    undefined,
+  ]);
+});
+
+test("a replaced master stays known while other slaves come and go", () => {
+  const { open } = directory();
+  open("boot-1").succeed("m:1", 5000);
+  open("boot-1").keep(["s:1"]);
+  assert.equal(open("boot-1").formerMaster, "m:1");
+  open("boot-1").keep([]);
+  assert.deepEqual(open("boot-1").addresses, []);
 });

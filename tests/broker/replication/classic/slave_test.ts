@@ -2,16 +2,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { type FollowingLog, probeOf, Slave } from "../../../../src/broker/replication/classic/slave.ts";
+import {
+  type FollowingLog,
+  probeOf,
+  Slave,
+  type SlaveOptions,
+} from "../../../../src/broker/replication/classic/slave.ts";
+import { OFFSETS_STEP } from "../../../../src/broker/replication/tables/metadata_copy.ts";
 import type { SlavePhase } from "../../../../src/log_shipping/mod.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
 import { RemotingIoError } from "../../../../src/remoting/errors.ts";
+import { MasterApi } from "../../../../src/requests/master_api.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 
 const MASTER = { masterAddr: "10.0.0.1:10911", haServerAddr: "10.0.0.1:10912" };
 
 /** A slave without a network, which records what it follows, copies and creates. */
-function newSlave(tables: ReadonlySet<string> = new Set()) {
+function newSlave(tables: ReadonlySet<string> = new Set(), more: Partial<SlaveOptions> = {}) {
   const clock = new ManualClock();
   const known = new Set<string>();
   const made: string[] = [];
@@ -54,6 +61,7 @@ function newSlave(tables: ReadonlySet<string> = new Set()) {
     topics: { has: (topic) => known.has(topic) },
     makeTopic: (topic) => void made.push(topic),
     askNameServers: () => askCount++,
+    ...more,
   });
   const become = async (now: SlavePhase) => {
     phase.now = now;
@@ -68,6 +76,8 @@ function newSlave(tables: ReadonlySet<string> = new Set()) {
   };
   return {
     slave,
+    clock,
+    known,
     followed,
     made,
     become,
@@ -229,4 +239,62 @@ test("a probe takes a file size that the master does not state for unknown", asy
     1024,
     undefined,
   ]);
+});
+
+test("a slave that acts for its master, or does not know its request address, copies no table", async () => {
+  const acting = newSlave(new Set(), { isActing: () => true });
+  acting.slave.answered("n1", MASTER);
+  const unaware = newSlave();
+  for (const { become } of [acting, unaware]) await become("FOLLOWING");
+  assert.deepEqual([acting.copies(), unaware.copies()], [0, 0]);
+});
+
+test("a slave tells its master of a failed copy of tables or offsets, but not of other progress", async (t) => {
+  const reports: boolean[] = [];
+  t.mock.method(
+    MasterApi.prototype,
+    "nextTableChange",
+    async (count: number, { hasFailed }: { hasFailed: boolean }) =>
+      count < 0 ? 1 : void reports.push(hasFailed),
+  );
+  for (const failing of ["nothing", "users", OFFSETS_STEP, "delay offsets"]) {
+    const steps = ([["users", "table"], [OFFSETS_STEP, "progress"], ["delay offsets", "progress"]] as const)
+      .map(([what, kind]) => (
+        { what, kind, copy: async () => assert.notEqual(what, failing) }
+      ));
+    const { slave, become, clock } = newSlave(new Set(), { steps });
+    slave.start();
+    slave.answered("n1", MASTER);
+    await become("FOLLOWING");
+    slave.onUnknownTopic("T");
+    await slave.stop();
+    assert.equal(clock.timerCount, 0);
+  }
+  assert.deepEqual(reports, [false, true, true, false]);
+});
+
+test("a topic counts as deleted after two copies without it, and one that has come is not created", async () => {
+  const madeAfter = async (ms: number, tables: string[] = []) => {
+    const { slave, known, become, advance, made, copies } = newSlave(new Set());
+    slave.answered("n1", MASTER);
+    await become("FOLLOWING");
+    slave.onUnknownTopic("T");
+    for (const topic of tables) known.add(topic);
+    await advance(ms);
+    for (const _ of [1, 2]) await become("SEEKING");
+    return [made.join(), copies() - 1];
+  };
+  assert.deepEqual([
+    await madeAfter(50),
+    await madeAfter(500),
+    await madeAfter(500, ["T"]),
+    await madeAfter(0, ["T"]),
+  ], [["T", 1], ["", 2], ["", 1], ["", 0]]);
+});
+
+test("a probe states the master's range, and reads its records", async () => {
+  const probe = probeOf(() =>
+    ({ log: async () => ({ minOffset: 1, maxOffset: 2 }), record: async (offset: number) => offset }) as never
+  );
+  assert.deepEqual([await probe.range(), await probe.record(7)], [{ minOffset: 1, endOffset: 2 }, 7]);
 });

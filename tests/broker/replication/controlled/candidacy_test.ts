@@ -252,3 +252,28 @@ test("a set's value makes a member stricter, and never more open", () => {
     mayOpen("fileReservedTime", "1"),
   ], [false, true, false]);
 });
+
+test("a member without an epoch has nothing more, and a refused handover is part of the doubt", async () => {
+  const doubtWith = async (ends: object[], state: object | undefined) => {
+    const { role } = afterCrash([]);
+    const candidacy = new Candidacy(new ManualClock(), {
+      logEnds: async () => new Map(ends.map((end, at) => [at + 2, end])) as never,
+      handOver: () => Promise.reject(new Error("refused")),
+    });
+    await candidacy.review(role as never, 1, state as never);
+    return candidacy.obstacle(role as never, 1, [1]);
+  };
+  const vacant = { syncStateSet: [1], masterEpoch: 1 };
+  assert.equal(await doubtWith([{ epoch: -1, maxOffset: 900 }], vacant), undefined);
+  assert.match(
+    (await doubtWith([{ epoch: 2, maxOffset: 5 }], vacant))!,
+    /member 2 has more, but the controller does not elect it \(refused\)/,
+  );
+  assert.match((await doubtWith([], undefined))!, /waits 30 s/, "without a record, no member is known");
+});
+
+test("a member without a doubt yields to no longer log", async () => {
+  const { role, doubtAfter, handedTo } = afterCrash([900]);
+  role.note.mayLackEnd = false;
+  assert.deepEqual([await doubtAfter(0), handedTo], [undefined, []]);
+});

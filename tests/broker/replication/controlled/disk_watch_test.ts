@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DiskWatch } from "../../../../src/broker/replication/controlled/disk_watch.ts";
 import { Fitness } from "../../../../src/protocol/headers/controller.ts";
+import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 
 const ROOMY = { id: 2, fitness: Fitness.FIT, hasRoom: true };
@@ -98,4 +99,41 @@ test("a member is less fit until what it deleted early would have expired, thoug
   assert.deepEqual(await after(HEALTHY), [Fitness.FIT, true]);
   await look(undefined);
   assert.match(watch.problem, /the state of the disk is unknown/);
+});
+
+test("a look that waits for the controller is not overtaken, and a lasting problem is logged once", async () => {
+  const { look } = watched();
+  const answering = Promise.withResolvers();
+  await look(BROKEN);
+  const first = look(BROKEN, answering.promise);
+  assert.deepEqual(await look(BROKEN, [ROOMY]), []);
+  answering.resolve([ROOMY]);
+  assert.deepEqual(await first, ["hand over", "elect 2 after 5"]);
+  const lines = await logged(async () => {
+    for (const peers of [[ROOMY], UNREACHABLE, UNREACHABLE, [ROOMY]]) await look(BROKEN, peers);
+  });
+  assert.deepEqual(lines.map((line) => /takes over|controller is needed/.exec(line)[0]), [
+    "takes over",
+    "controller is needed",
+  ]);
+});
+
+test("a silent member does not keep a master from a successor, or a slave from a member with room", async () => {
+  const clock = new ManualClock();
+  const elected = [];
+  const watch = new DiskWatch(clock, {
+    inSyncPeers: async () => ({ answering, silentIds: [3] }),
+    resignTo: async (id) => elected.push(id),
+  });
+  let answering = [CROWDED];
+  const role = {
+    store: { diskHealth: () => BROKEN },
+    note: { lacksUntilMs: 0 },
+    inSync: { known: { members: [1, 2, 3] }, confirmation: { isOver: false } },
+  };
+  const look = (of) => (clock.advance(1000), watch.look(of, () => {}));
+  for (const _ of [1, 2]) await look(role);
+  answering = [ROOMY];
+  await look({ ...role, inSync: undefined });
+  assert.deepEqual([elected, /member 2 has room/.test(watch.problem)], [[2], true]);
 });

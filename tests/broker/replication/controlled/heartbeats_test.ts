@@ -143,3 +143,49 @@ test("a member that vanishes appears for 200 ms, unless it starts or stops meanw
     heartbeats.stop();
     assert.deepEqual([await isOpenAfter(0), clock.timerCount], [false, 0]);
   }));
+
+test("a controller that refuses connections is tried again at each beat, and one that is slow to accept only once", async () => {
+  const clock = new ManualClock();
+  const attempts: PromiseWithResolvers<never>[] = [];
+  let closedCount = 0;
+  const newClient = () => ({
+    connection: () => attempts[attempts.push(Promise.withResolvers()) - 1].promise,
+    close: () => void closedCount++,
+  });
+  const heartbeats = new Heartbeats({
+    clock,
+    addresses: ["controller"],
+    timeoutMs: 60_000,
+    newClient,
+    heartbeat: () => ({}) as never,
+  });
+  const countAfter = async (ms: number) => (await turns(1), clock.advance(ms), attempts.length);
+  heartbeats.start();
+  assert.equal(await countAfter(3000), 1);
+  attempts[0].reject(new Error("ECONNREFUSED"));
+  assert.equal(await countAfter(1000), 2);
+  heartbeats.pause();
+  heartbeats.start();
+  attempts[1].reject(new Error("closed"));
+  assert.deepEqual(
+    [await countAfter(1000), closedCount],
+    [3, 1],
+    "the failure of a former attempt starts no further one",
+  );
+  heartbeats.stop();
+});
+
+test("a connection that is made after a pause is closed without a heartbeat, and an old one's end does not drop the new", () =>
+  beating(async (clock, connections, heartbeats) => {
+    for (let count = 0; count < 7; count++) clock.advance(500), await turns(1);
+    connections[0].close();
+    connections[1].calls[0].answer({ code: 0 });
+    await turns(1);
+    clock.advance(500);
+    assert.equal(connections.length, 2);
+    heartbeats.pause();
+    heartbeats.start();
+    heartbeats.pause();
+    await turns(1);
+    assert.deepEqual([connections[2].closed, connections[2].calls.length], [true, 0]);
+  }));

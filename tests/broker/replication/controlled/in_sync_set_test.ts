@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { Confirmation, Watermark } from "../../../../src/broker/replication/controlled/confirmation.ts";
 import { confirmedStore } from "../../../../src/broker/replication/controlled/confirmed_store.ts";
 import { InSyncSet } from "../../../../src/broker/replication/controlled/in_sync_set.ts";
+import { KnownSet } from "../../../../src/broker/replication/controlled/known_set.ts";
 import { LagWatch, TICK_MS } from "../../../../src/broker/replication/controlled/lag_watch.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { ResponseError } from "../../../../src/protocol/response_error.ts";
@@ -469,4 +470,97 @@ test("services see as flushed only what is confirmed, and their waits fail with 
   confirmed.fail(new Error("deposed"));
   for (const wait of [waiting, confirmed.reach(31)]) await assert.rejects(wait, /deposed/);
   assert.deepEqual([await confirmed.reach(30), store.flushedOffset], [undefined, 20]);
+});
+
+test("a request without an answer keeps its members electable until a higher set epoch is known", () => {
+  const known = new KnownSet({ syncStateSet: [1], syncStateSetEpoch: 1 });
+  known.ask([1, 2]);
+  known.onUnanswered();
+  known.ask([1, 3]);
+  assert.deepEqual(known.electable.toSorted(), [1, 2, 3]);
+  known.onRefused();
+  assert.deepEqual([known.learn({ syncStateSet: [1], syncStateSetEpoch: 1 }), known.electable], [false, [
+    1,
+    2,
+  ]]);
+  assert.deepEqual([known.learn({ syncStateSet: [1], syncStateSetEpoch: 2 }), known.electable], [true, [1]]);
+});
+
+test("a slave of Apache holds up no change of the tables, and one of rmq at its id must copy them first", () => {
+  const master = new Master([1, 2]);
+  const { set } = master;
+  const follower = set.stream.followers.get(2) as { copiesTables: boolean };
+  follower.copiesTables = false;
+  assert.deepEqual([set.changeTables(), set.confirmation.tables.value], [1, 1]);
+  follower.copiesTables = true;
+  assert.deepEqual([set.changeTables(), set.confirmation.tables.value], [2, 1]);
+  master.disconnect(2);
+  set.onTablesCopied(2, 2);
+  assert.equal(set.confirmation.tables.value, 1, "a slave without a connection reports nothing");
+});
+
+test("waiting sends hear of each advance, of each report if slaves are counted, and of the end once", () => {
+  const noticesIn = (waitsForWholeSet: boolean) => {
+    const master = new Master([1, 2, 3], { waitsForWholeSet });
+    const notices: string[] = [];
+    master.set.confirmation.onAcked(() => notices.push(`${master.store.confirmedOffset}`));
+    master.set.confirmation.onDeposed(({ message }) => notices.push(message));
+    master.write(200);
+    master.report(2, 200);
+    master.report(3, 200);
+    for (const reason of ["deposed", "again"]) master.set.end(reason);
+    assert.equal(master.clock.timerCount, 0);
+    return notices.join();
+  };
+  assert.deepEqual([noticesIn(true), noticesIn(false)], ["200,deposed,200", "100,200,deposed,200"]);
+});
+
+test("the waits for the log and the tables fail when the master ends", async () => {
+  const { set } = new Master([1, 2]);
+  const waits = [set.confirmation.log.reach(101), set.confirmation.tables.reach(1)];
+  set.end("deposed");
+  for (const wait of waits) await assert.rejects(wait, { reason: "REPLACED" });
+});
+
+test("a slave on trial holds up changes of the tables too, and none once it is gone or the master stops", () => {
+  for (
+    const end of [
+      (master: Master) => (master.disconnect(2), master.tick()),
+      (master: Master) => master.set.freeze(),
+    ]
+  ) {
+    const master = new Master([1]);
+    master.write(150);
+    master.report(2, 100);
+    assert.deepEqual([master.write(200), master.set.changeTables(), master.set.confirmation.tables.value], [
+      150,
+      1,
+      0,
+    ]);
+    end(master);
+    assert.deepEqual([master.store.confirmedOffset, master.set.confirmation.tables.value], [200, 1]);
+  }
+});
+
+test("slaves join one at a time", async () => {
+  const master = new Master([1]);
+  for (const id of [2, 3]) master.report(id, 100);
+  assert.deepEqual([master.asked, master.report(2, (master.write(150), 150))], ["1,2", 150]);
+  await master.answer();
+  master.report(3, 150);
+  assert.equal(master.asked, "1,2,3");
+});
+
+test("a short timeout still leaves a slave a second, and a master alone is followed up to now", () => {
+  const master = new Master([1, 2], { slaveTimeoutMs: 1000 });
+  master.write(200);
+  assert.deepEqual([
+    master.tick(4),
+    master.store.fencedFor,
+    master.tick(),
+    master.store.fencedFor !== undefined,
+  ], ["", undefined, "1", true]);
+  const alone = new Master([1]);
+  alone.tick(2);
+  assert.equal(alone.set.followedMs, alone.clock.monotonicMs());
 });

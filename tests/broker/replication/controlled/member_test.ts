@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
+import { ControllerLink } from "../../../../src/broker/replication/controlled/controller_link.ts";
 import { EpochFile } from "../../../../src/broker/replication/controlled/epoch_file.ts";
 import { type RoleOpening, SetMember } from "../../../../src/broker/replication/controlled/member.ts";
-import type { MemberRole } from "../../../../src/broker/replication/controlled/member_role.ts";
+import { MemberRole } from "../../../../src/broker/replication/controlled/member_role.ts";
 import { memberMetrics } from "../../../../src/broker/replication/controlled/metrics.ts";
 import { encodeReplicasInfo } from "../../../../src/protocol/bodies/replicas_info.ts";
 import { encodeJson } from "../../../../src/protocol/java_json.ts";
@@ -19,42 +20,9 @@ import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
 import { turns } from "../../../harness/until.ts";
+import { MEMBER_SETTINGS as SETTINGS, newStore } from "./member_parts.ts";
 
-const POLL_MS = 5000;
-const SETTINGS = {
-  clusterName: "C",
-  brokerName: "a",
-  controllerAddresses: ["controller"],
-  storeDirectory: "/store",
-  identityPath: "/identity",
-  epochFilePath: "/epochs",
-  memberTimeoutMs: 3000,
-  memberPollMs: POLL_MS,
-  waitsForWholeSet: true,
-  minInSyncReplicas: 1,
-  slaveTimeoutMs: 3000,
-  flushMode: "SYNC",
-  haMaxGapBytes: 1000,
-  haMaxBehindMs: 15_000,
-  haHeartbeatIntervalMs: 5000,
-  haHousekeepingIntervalMs: 20_000,
-};
-
-/** Its flush never ends, so a slave never connects to its master. */
-const newStore = () => ({
-  directory: { path: "/store", wasLeftCleanly: true },
-  minPhysicalOffset: 0,
-  maxPhysicalOffset: 100,
-  writtenOffset: 100,
-  flushedOffset: 100,
-  confirmedOffset: 80,
-  flush: () => new Promise(() => {}),
-  becomeCopy() {},
-  dropUnfinished() {},
-  onWatermark() {},
-  confirm() {},
-  fence() {},
-});
+const POLL_MS = SETTINGS.memberPollMs;
 
 /** Member 1 of a set. */
 class Rig {
@@ -362,4 +330,125 @@ test("the metrics tell a slave from a master, and count the bytes that were cut"
       values(),
       `is_master=1 epoch=4 has_master=1 in_sync=1 in_sync_count=1 spare_count=-1 ${common} role_changes_total=1`,
     );
+  }));
+
+test("a member that has lost its log is new once the set no longer lists it, and beats from then on", () =>
+  withMember(new Rig(UNDER_OTHER, { hasLog: false }), async (rig) => {
+    assert.deepEqual([rig.isBeating, rig.role.note.mayLackEnd], [false, true]);
+    await rig.learn({ ...UNDER_OTHER, inSync: [2] });
+    assert.deepEqual([rig.isBeating, rig.role.note.mayLackEnd], [true, false]);
+  }));
+
+test("a slave that hears its master asks rarely, unless it waits to be listed", () =>
+  withMember(new Rig(UNDER_OTHER), async (rig) => {
+    const readsWith = async (hasCaughtUp: boolean, inSync: number[]) => {
+      for (const [name, value] of Object.entries({ hasCaughtUp, hearsMaster: true, isFollowing: true })) {
+        Object.defineProperty(rig.role.following!, name, { value, configurable: true });
+      }
+      await rig.learn({ ...UNDER_OTHER, inSync });
+      rig.readCount = 0;
+      await rig.after(1000);
+      return rig.readCount;
+    };
+    const listedMs = rig.member.currentAsOfMs;
+    assert.deepEqual([
+      await readsWith(true, [1, 2]),
+      await readsWith(false, [2]),
+      await readsWith(true, [2]),
+      await readsWith(true, [1, 2]),
+    ], [0, 0, 4, 0]);
+    assert.equal(rig.member.currentAsOfMs, listedMs, "a slave that follows relies on its copies");
+  }));
+
+test("a master learns its set from the controller, and asks for a new epoch if only that settles a request", () =>
+  withMember(new Rig(ELECTED), async (rig) => {
+    const learned: unknown[] = [];
+    const inSync = rig.role.inSync!;
+    inSync.learn = ({ syncStateSet }) => void learned.push(syncStateSet);
+    inSync.needsNewEpoch = true;
+    assert.deepEqual([await rig.learn(ELECTED), learned, rig.role.masterEpoch], [["stand", ...TO_MASTER], [[
+      1,
+    ]], 5]);
+    await rig.after(1000);
+    assert.equal(rig.member.currentAsOfMs, rig.clock.monotonicMs());
+  }));
+
+test("a master whose sync has failed falls silent if the set has another member", () =>
+  withMember(new Rig(ELECTED), async (rig) => {
+    Object.assign(rig.role.store, { refusal: { reason: "SYNC_FAILED", message: "EIO" } });
+    assert.deepEqual([await rig.learn(ELECTED), rig.isBeating], [[], true]);
+    assert.deepEqual([await rig.learn({ ...ELECTED, inSync: [1, 2] }), rig.isBeating], [[], false]);
+  }));
+
+test("a master resigns to the slave with the best disk, after its sends have ended", (t) =>
+  withMember(new Rig(ELECTED), async (rig) => {
+    const events: string[] = [];
+    const answering = [{ id: 2, fitness: 1 }, { id: 3, fitness: 0 }, { id: 4, fitness: 2 }];
+    t.mock.method(ControllerLink.prototype, "inSyncPeers", async () => ({ answering }));
+    t.mock.method(ControllerLink.prototype, "resignTo", async (id: number, epoch: number) => {
+      events.push(`elect ${id} after ${epoch}`);
+      rig.record = { master: id, epoch: epoch + 1, inSync: [id] };
+    });
+    await rig.member.resign(() => assert.fail("it is alone"));
+    rig.role.inSync!.learn({ syncStateSet: [1, 2, 3, 4], syncStateSetEpoch: 9 });
+    await rig.member.resign(() => turns(1).then(() => events.push("sends have ended")));
+    assert.deepEqual([events, rig.role.following?.master?.id], [["sends have ended", "elect 3 after 4"], 3]);
+  }));
+
+test("the disk is watched while the broker is open, and its problem is the member's", () =>
+  withMember(new Rig(ELECTED), async (rig) => {
+    const { disk } = rig.member;
+    disk.look = async () => void (disk.problem = "the disk is full");
+    await rig.after(1000);
+    assert.equal(rig.member.problem, "the disk is full");
+  }));
+
+test("a master that stops asks for no change of its set, so that its slaves stay electable", () =>
+  withMember(new Rig(ELECTED), async (rig) => {
+    const events: string[] = [];
+    rig.role.inSync!.freeze = () => void events.push("freeze");
+    const stopping = rig.member.stop();
+    assert.deepEqual(events, ["freeze"]);
+    await stopping;
+  }));
+
+test("a slave shows its consumers nothing while its queues are ahead of what is confirmed", () =>
+  withMember(new Rig(UNDER_OTHER), async ({ role }) => {
+    const showsWith = (
+      dispatchedOffset: number,
+      minPhysicalOffset: number,
+    ) => (Object.assign(role.store, { dispatchedOffset, minPhysicalOffset }), role.showsUnconfirmed);
+    assert.deepEqual([showsWith(80, 0), showsWith(81, 0), showsWith(90, 90)], [false, true, false]);
+    let isDispatched = false;
+    role.store.dispatchUnconfirmed = () => void (isDispatched = true);
+    role.close();
+    assert.deepEqual([isDispatched, role.following!.master], [true, undefined]);
+  }));
+
+test("a member doubts its log only after a crash with asynchronous flushes, and follows nobody without an id", () => {
+  const doubts = (flushMode: string, wasLeftCleanly: boolean) => {
+    const files = new MemoryFiles();
+    makeDurableDirectory(files, "/store/rmq");
+    const store = { ...newStore(), directory: { wasLeftCleanly } };
+    const role = new MemberRole(
+      { settings: { ...SETTINGS, flushMode }, files, clock: new ManualClock() } as never,
+      store as never,
+      undefined,
+    );
+    assert.deepEqual([role.following, role.stream.accept({} as never, {} as never)], [undefined, undefined]);
+    return role.note.mayLackEnd;
+  };
+  assert.deepEqual([doubts("ASYNC", false), doubts("ASYNC", true), doubts("SYNC", false)], [
+    true,
+    false,
+    false,
+  ]);
+});
+
+test("a master saves its epoch before it serves", () =>
+  withMember(new Rig(ELECTED), async ({ role }) => {
+    assert.deepEqual([role.note.masterEpoch, role.epochs.entries.at(-1), role.stream], [4, {
+      epoch: 4,
+      startOffset: 100,
+    }, role.inSync!.stream]);
   }));

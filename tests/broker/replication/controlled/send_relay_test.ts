@@ -3,9 +3,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SendRelay } from "../../../../src/broker/replication/controlled/send_relay.ts";
+import { QUOTA_USER_FIELD } from "../../../../src/protocol/bodies/quotas.ts";
 import { FORWARDED_FIELD, HAND_OVER_FIELD } from "../../../../src/protocol/headers/member.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
+import { Dispatch } from "../../../../src/remoting/dispatch.ts";
+import { type Handler, LATER, type Request } from "../../../../src/remoting/request.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
+import { MemoryConnection } from "../../../harness/memory_connection.ts";
 
 const LOG = { minPhysicalOffset: 10, dispatchedOffset: 20 };
 const PULL = { code: RequestCode.PULL_MESSAGE };
@@ -159,4 +165,80 @@ test("a send that another member has forwarded waits for news, and never goes ba
   ]);
   relay.onRole(state, LOG);
   assert.deepEqual([after(10), send("d", forwardedIn(5))], ["serve c", "serve d"]);
+});
+
+/** Forwards a send in epoch 5. @param answer that of the master */
+function forwarded(otherMaster: string | undefined, answer: (request: OutgoingRequest) => object) {
+  const client = { request: async (_: string, request: OutgoingRequest) => answer(request) };
+  const relay = new SendRelay(
+    { clock: new ManualClock(), client, epoch: () => 5, otherMaster: () => otherMaster } as never,
+  );
+  const fields = { topic: "T", AccessKey: "team", Signature: "x", [QUOTA_USER_FIELD]: "another" };
+  const forwarding = relay.forwardingCopyOf(new Dispatch());
+  const admit = (request: Request) => {
+    request.signer = { user: "team" };
+    forwarding.handle(request);
+    return LATER;
+  };
+  return new MemoryConnection().ask(admit as Handler, {
+    code: RequestCode.SEND_MESSAGE,
+    fields,
+    body: Uint8Array.of(7),
+  });
+}
+
+test("a forwarded send has the epoch and the user who signed it, but neither the signature nor a user that it names", async () => {
+  const answer = await forwarded("b:1", ({ fields, body }) => {
+    assert.deepEqual([fields, [...body as Uint8Array]], [{
+      topic: "T",
+      [FORWARDED_FIELD]: "5",
+      [QUOTA_USER_FIELD]: "team",
+    }, [7]]);
+    return { code: 0, remark: null, fields: { queueOffset: "3" } };
+  });
+  assert.deepEqual(answer, { code: 0, fields: { queueOffset: "3" } });
+  assert.deepEqual(await forwarded("b:1", () => ({ code: 1, remark: "no", fields: null })), {
+    code: 1,
+    remark: "no",
+  });
+});
+
+test("a send that can't be forwarded fails so that the producer tries another set", async () => {
+  const answers = [
+    await forwarded(undefined, () => ({ code: 0 })),
+    await forwarded("b:1", () => assert.fail("no answer")),
+  ];
+  assert.deepEqual(answers.map(({ code }) => code), Array(2).fill(ResponseCode.SERVICE_NOT_AVAILABLE));
+  assert.match(answers[1].remark!, /no answer/);
+});
+
+test("a slave that was never master holds no send of a client, and is idle without a timer", () => {
+  const clock = new ManualClock();
+  const relay = new SendRelay({ clock, epoch: () => 5, otherMaster: () => undefined } as never);
+  assert.equal(relay.isIdle, false);
+  relay.onClosing();
+  relay.onRole(undefined, LOG);
+  assert.deepEqual([relay.isIdle, relay.steppedDownAgoMs], [true, undefined]);
+  const request = { code: RequestCode.SEND_MESSAGE, respond() {}, connection: {} };
+  for (const end of [() => clock.advance(2500), () => relay.refuseHeld()]) {
+    relay.handle(request as never, { serving: undefined, forwarding: undefined });
+    assert.equal(relay.isIdle, false);
+    end();
+    assert.deepEqual([relay.isIdle, clock.timerCount], [true, 0]);
+  }
+});
+
+test("a slave takes no handover, and a send that waits is not overtaken once the role has settled", () => {
+  const { relay, state, send, stepDown, after } = newRelay();
+  state.hasEnough = false;
+  send("a");
+  state.hasEnough = true;
+  assert.deepEqual([send("b"), after(10)], ["", "serve a,serve b"]);
+  stepDown("b:1");
+  send("handover", {
+    code: RequestCode.EXCHANGE_BROKER_HA_INFO,
+    fields: { [HAND_OVER_FIELD]: "true" },
+    isAdmitted: true,
+  });
+  assert.ok(relay.isIdle);
 });

@@ -10,6 +10,7 @@ import { IS_RESET_FIELD } from "../../../../src/protocol/headers/offset.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { LATER } from "../../../../src/remoting/request.ts";
+import { StoreRefusedError } from "../../../../src/store/types.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { turns } from "../../../harness/until.ts";
 
@@ -175,4 +176,61 @@ test("a master is quiet once its log, tables and offsets have not changed for 30
     change();
     assert.equal(await offersUntilQuiet(), 15);
   }
+});
+
+test("other questions about the replication pass, and a slave's own commit does not wait for that slave", async () => {
+  const { feed, handled, ask } = newFeed();
+  assert.deepEqual([(await ask(EXCHANGE_BROKER_HA_INFO)())?.code, handled.length], [0, 1]);
+  void feed.handOver();
+  assert.equal((await ask(UPDATE_CONSUMER_OFFSET, { ...COMMIT, knownVersion: "{}" })())?.code, 0);
+});
+
+test("slaves copy the offsets for a reset, but not for a lock or a change that no client waits for", async () => {
+  const { feed, locks, ask, report } = newFeed();
+  const offsetsVersion = async () => (await turns(1), (await report(-1)())?.fields?.offsetsVersion);
+  locks.changeCount++;
+  await ask(LOCK_BATCH_MQ)();
+  feed.changeNow();
+  await ask(UNLOCK_BATCH_MQ)(100);
+  assert.equal(await offsetsVersion(), "0");
+  ask(UPDATE_CONSUMER_OFFSET, { ...COMMIT, [IS_RESET_FIELD]: "true" });
+  assert.equal(await offsetsVersion(), "4");
+  ask(DELETE_TOPIC_IN_BROKER);
+  assert.equal(await offsetsVersion(), "5");
+});
+
+test("a changed lock is not answered on the strength of a recent renewal", async () => {
+  const { feed, locks, ask, report } = newFeed();
+  const first = ask(LOCK_BATCH_MQ);
+  await first();
+  report(1);
+  assert.equal((await first())?.code, 0);
+  for (const isAnnounced of [false, true]) {
+    locks.changeCount++;
+    if (isAnnounced) feed.changeNow();
+    const lock = ask(LOCK_BATCH_MQ);
+    assert.equal(await lock(), undefined);
+    report(1 + locks.changeCount);
+    assert.equal((await lock())?.code, 0);
+  }
+});
+
+test("a deposed master confirms no change, lock or handover", async () => {
+  const { feed, set, ask } = newFeed();
+  set.confirmation.tables.fail(new StoreRefusedError("REPLACED", "another member is master"));
+  const codes = [(await ask(UPDATE_AND_CREATE_TOPIC)())?.code, (await ask(LOCK_BATCH_MQ)())?.code];
+  assert.deepEqual([codes, await feed.handOver()], [
+    Array(2).fill(ResponseCode.SERVICE_NOT_AVAILABLE),
+    false,
+  ]);
+});
+
+test("a slave's report is answered after two seconds, or when its next one comes", async () => {
+  const { feed, set, report } = newFeed();
+  const [first, second] = [report(0), report(0)];
+  assert.deepEqual([(await first())?.code, await second(1999), (await second(1))?.code], [0, undefined, 0]);
+  feed.stop();
+  feed.changeSoon();
+  await second(100);
+  assert.equal(set.tableVersion, 0);
 });

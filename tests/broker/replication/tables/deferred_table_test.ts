@@ -47,3 +47,27 @@ test("a slightly lagging log is waited for", async () => {
   clock.after(50, () => here.writtenOffset = 150);
   assert.equal(await new DeferredTable<string>(here, clock).acceptWhenCaughtUp("a", 150), "a");
 });
+
+test("a value that was overtaken, skipped or forgotten never applies later", async () => {
+  const drops = [
+    (held: DeferredTable<string>) => held.acceptWhenCaughtUp("newer", 100),
+    async (held: DeferredTable<string>) => assert.equal(await held.skipIfCaughtUp(100), true),
+    (held: DeferredTable<string>) => held.forget(),
+  ];
+  for (const drop of drops) {
+    const here = log();
+    const held = new DeferredTable<string>(here, new PassingClock());
+    await held.acceptWhenCaughtUp("old", 150);
+    await drop(held);
+    here.writtenOffset = 150;
+    assert.equal(await held.acceptWhenCaughtUp("ahead", 200), undefined);
+  }
+});
+
+test("the log is waited for 200 ms at most and not at all if it is there, and is flushed before a skip", async () => {
+  const clock = new PassingClock();
+  let flushCount = 0;
+  const held = new DeferredTable({ writtenOffset: 100, flush: async () => void flushCount++ }, clock);
+  assert.deepEqual([await held.skipIfCaughtUp(100), clock.monotonicMs(), flushCount], [true, 0, 1]);
+  assert.deepEqual([await held.skipIfCaughtUp(101), clock.monotonicMs(), flushCount], [false, 200, 1]);
+});

@@ -4,6 +4,7 @@ import { test, type TestContext } from "node:test";
 import { Groups } from "../../../../src/broker/groups/groups.ts";
 import { groupCopier, topicCopier } from "../../../../src/broker/replication/tables/definition_copy.ts";
 import { Topics } from "../../../../src/broker/topics/topics.ts";
+import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
 import { groupConfig } from "../../../../src/protocol/bodies/subscription_group.ts";
 import { topicConfig } from "../../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
@@ -94,4 +95,43 @@ test("an idle slave is sent no row, and one change sends one", async (context) =
     wholeBytes > 20_000 && idleBytes < 800 && changeBytes < idleBytes + 300,
     `${[wholeBytes, idleBytes, changeBytes]}`,
   );
+});
+
+/** A slave with the groups `own`, at version 5. Its master has none, and has made `counter` changes. */
+function groupsAgainst(counter: number, own: string[], trustsMaster?: boolean) {
+  const asked: unknown[] = [];
+  const recentChanges = {
+    count: 0,
+    since: (count: number) => Array(recentChanges.count - count).fill("changed"),
+  };
+  const versionAt = (counter: number) => DataVersion.fromJson({ counter });
+  const groups = {
+    recentChanges,
+    dataVersion: versionAt(5),
+    table: { groups: new Map(["TOOLS_CONSUMER", ...own].map((name) => [name, {}])) },
+    adopt() {},
+  };
+  const table = { groups: new Map(), dataVersion: versionAt(counter), changeCursor: "cursor" };
+  const master = {
+    groups: async () => table,
+    someGroups: async (changes?: { ownChanges: string[] }) => (asked.push(changes?.ownChanges.length), table),
+  };
+  const copier = groupCopier({ groups, trustsMaster } as never);
+  return { recentChanges, asked, copy: () => copier(master as never) };
+}
+
+test("a master without the slave's groups must have made a change for each, unless it was elected", async () => {
+  await assert.rejects(groupsAgainst(6, ["a", "b"]).copy(), /the master has none of this slave's groups/);
+  for (
+    const { copy } of [groupsAgainst(7, ["a", "b"]), groupsAgainst(0, ["a", "b"], true), groupsAgainst(0, [])]
+  ) await copy();
+});
+
+test("a slave names up to a hundred changes of its own since the last copy, and else compares the whole table", async () => {
+  const { recentChanges, asked, copy } = groupsAgainst(9, []);
+  for (const count of [3, 100, 101, 0]) {
+    recentChanges.count += count;
+    await copy();
+  }
+  assert.deepEqual(asked, [undefined, 100, undefined, 0]);
 });

@@ -2,26 +2,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
-import { DelayDelivery } from "../../../../src/broker/schedule/delay_delivery.ts";
+import { RequestModes } from "../../../../src/broker/clients/request_modes.ts";
 import { Groups } from "../../../../src/broker/groups/groups.ts";
-import { JsonFile } from "../../../../src/broker/state/json_file.ts";
+import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets.ts";
 import { OffsetResets } from "../../../../src/broker/offsets/offset_resets.ts";
 import { copySteps, MetadataCopy } from "../../../../src/broker/replication/tables/metadata_copy.ts";
-import { RequestModes } from "../../../../src/broker/clients/request_modes.ts";
 import { CopiedTimers } from "../../../../src/broker/schedule/copied_timers.ts";
-import { Topics } from "../../../../src/broker/topics/topics.ts";
+import { DelayDelivery } from "../../../../src/broker/schedule/delay_delivery.ts";
+import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { PlaceWatch } from "../../../../src/broker/state/unreadable_places.ts";
-import { MasterApi } from "../../../../src/requests/master_api.ts";
+import { Topics } from "../../../../src/broker/topics/topics.ts";
 import { DataVersion } from "../../../../src/protocol/bodies/data_version.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import { ResponseError } from "../../../../src/protocol/response_error.ts";
+import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
+import { RemotingIoError } from "../../../../src/remoting/errors.ts";
+import { MasterApi } from "../../../../src/requests/master_api.ts";
 import {
   decodeTimerCheckpoint,
   encodeTimerCheckpoint,
 } from "../../../../src/store/timer/timer_checkpoint.ts";
-import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
-import { RemotingIoError } from "../../../../src/remoting/errors.ts";
-import { ResponseCode } from "../../../../src/protocol/response_code.ts";
+import { logged } from "../../../harness/logged.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
@@ -466,4 +468,157 @@ test("a commit during a handover does not undo a reset", async () => {
   const versions = asked.filter(({ code }) => code === RequestCode.UPDATE_CONSUMER_OFFSET)
     .map(({ fields }) => JSON.parse(fields!.knownVersion).counter);
   assert.deepEqual(versions, [3, 3]);
+});
+
+function copyOf(copy: () => Promise<void>) {
+  const clock = new ManualClock();
+  return {
+    clock,
+    copy: new MetadataCopy({
+      clock,
+      master: () => ({}) as never,
+      steps: [{ what: "users", kind: "table", copy }],
+    }),
+  };
+}
+
+test("a failure is logged when it changes or returns, and a table that the master lacks counts as copied", async () => {
+  const unsupported = new ResponseError(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, "unknown");
+  const [silent, bug] = [new RemotingIoError("silent"), new TypeError("bug")];
+  const outcomes = [
+    silent,
+    silent,
+    undefined,
+    silent,
+    new ResponseError(ResponseCode.NO_PERMISSION, "refused"),
+    bug,
+    unsupported,
+  ];
+  const counts = async (level: "warning" | "error") => {
+    const left = [...outcomes];
+    const { copy } = copyOf(async () => {
+      const error = left.shift();
+      if (error !== undefined) throw error;
+    });
+    const sizes: number[] = [];
+    const lines = await logged(async () => {
+      while (left.length > 0) sizes.push((await copy.copy()).size);
+    }, level);
+    assert.deepEqual(sizes, [0, 0, 1, 0, 0, 0, 1]);
+    return lines.length;
+  };
+  assert.deepEqual([await counts("warning"), await counts("error")], [4, 1]);
+});
+
+test("rounds never overlap, a fresh one follows the running one, and a stop waits for it", async () => {
+  const rounds: PromiseWithResolvers<void>[] = [];
+  const { copy, clock } = copyOf(() => rounds[rounds.push(Promise.withResolvers()) - 1].promise);
+  const countAfter = async (step: () => unknown) => (step(), await setImmediate(), rounds.length);
+  assert.deepEqual([
+    await countAfter(() => copy.start()),
+    await countAfter(() => copy.copyAnew()),
+    await countAfter(() => copy.copy()),
+  ], [1, 1, 1]);
+  assert.deepEqual([
+    await countAfter(() => rounds[0].resolve()),
+    await countAfter(() => rounds[1].resolve()),
+    await countAfter(() => clock.advance(10_000)),
+  ], [2, 2, 3]);
+  const stopping = copy.stop().then(() => "stopped");
+  assert.equal(await Promise.race([stopping, setImmediate()]), undefined);
+  rounds[2].resolve();
+  await stopping;
+});
+
+test("a slave that joined late continues an empty queue only once its log has caught up", async () => {
+  const { store, log, clock, topics, offsets, copy } = newSlave({ ...ANSWERS });
+  await copy.copy();
+  const started: string[] = [];
+  const tiers = { queueEnds: () => [{ topic: "T", queueId: 2, offset: 30 }] };
+  Object.assign(store, {
+    minPhysicalOffset: 100,
+    tiers,
+    startQueueAt: (...start: unknown[]) => started.push(start.join(" ")),
+  });
+  const step = copySteps({ store, log, clock, topics, offsets, modes: {}, groups: {} } as never).find((one) =>
+    one?.what === "queue offsets"
+  )!;
+  const startsWith = async (writtenOffset: number, maxOffset: number) => {
+    log.writtenOffset = writtenOffset;
+    let isDone = false;
+    const copying = step.copy({ log: async () => ({ maxOffset }), maxOffset: async () => 30 } as never)
+      .finally(() => isDone = true);
+    while (!isDone) clock.advance(await setImmediate(10));
+    await copying;
+    return [...new Set(started.splice(0))].sort();
+  };
+  const [tiered, all] = [["T 2 30"], ["T 0 30", "T 1 30", "T 2 30"]];
+  assert.deepEqual([await startsWith(200, 500), await startsWith(499, 600)], [tiered, tiered]);
+  assert.deepEqual(
+    [await startsWith(600, 700), await startsWith(700, 800)],
+    [tiered, all],
+    "under load, an earlier answer applies",
+  );
+  step.forget!();
+  assert.deepEqual([await startsWith(800, 900), await startsWith(900, 900)], [tiered, all]);
+});
+
+test("retained messages are asked for again only when the log's start or the retentions change", async () => {
+  const { store, log, clock, topics, offsets } = newSlave({ ...ANSWERS });
+  let retentions = {};
+  Object.assign(store, {
+    minPhysicalOffset: 100,
+    retention: { rules: { all: () => retentions, longestMs: () => 1 } },
+  });
+  const step = copySteps({ store, log, clock, topics, offsets, modes: {}, groups: {} } as never).at(-1)!;
+  const asks = async (logStart = 900) => {
+    let isAsked = false;
+    const body =
+      async () => (isAsked = true,
+        new TextEncoder().encode(JSON.stringify({ logStart, segments: [], topics: [], topicNumbers: [] })));
+    await step.copy({ body } as never);
+    return isAsked;
+  };
+  assert.deepEqual([await asks(99), await asks(), await asks()], [true, true, false]);
+  store.minPhysicalOffset = 200;
+  assert.deepEqual([await asks(), await asks()], [true, false]);
+  retentions = {};
+  assert.deepEqual([await asks(), await asks()], [true, false]);
+});
+
+test("the timers' counts are copied, and a commit that the master refuses for good is not sent again", async () => {
+  const { timers, offsets, copy, asked, refused } = newSlave({ ...ANSWERS });
+  const metrics: unknown[] = [];
+  timers.adoptMetrics = (table) => void metrics.push(table);
+  await copy.copy();
+  offsets.commit("g", "T", 0, 40);
+  refused.set("0", ResponseCode.TOPIC_NOT_EXIST);
+  for (const _ of [1, 2]) await copy.copy();
+  assert.deepEqual([
+    metrics.length,
+    asked.filter(({ code }) => code === RequestCode.UPDATE_CONSUMER_OFFSET).length,
+  ], [3, 1]);
+  assert.deepEqual([offsets.query("g", "T", 0), offsets.pendingReset("g", "T", 0)], [12, undefined]);
+});
+
+test("offsets that were deferred before an outage do not apply after it", async () => {
+  const { offsets, log, copy, copyBehind, answers, network } = newSlave({ ...ANSWERS });
+  await copy.copy();
+  const masterAt = (position: number, endOffset: number) => {
+    answers[RequestCode.GET_ALL_CONSUMER_OFFSET] = ANSWERS[RequestCode.GET_ALL_CONSUMER_OFFSET].replace(
+      "0:12",
+      `0:${position}`,
+    );
+    answers[RequestCode.GET_BROKER_RUNTIME_INFO] = ANSWERS[RequestCode.GET_BROKER_RUNTIME_INFO].replace(
+      "500",
+      `${endOffset}`,
+    );
+    return copyBehind();
+  };
+  await masterAt(20, 600);
+  network.hasMaster = false;
+  await copy.copy();
+  [network.hasMaster, log.writtenOffset] = [true, 650];
+  await masterAt(30, 700);
+  assert.equal(offsets.query("g", "T", 0), 12);
 });

@@ -5,9 +5,9 @@ import { ConsumerOffsets } from "../../../../src/broker/offsets/consumer_offsets
 import { jsonOf, tableOf } from "../../../../src/broker/offsets/offset_table.ts";
 import { OffsetFeed } from "../../../../src/broker/replication/tables/offset_feed.ts";
 import { OffsetReader } from "../../../../src/broker/replication/tables/offset_reader.ts";
-import { MasterApi } from "../../../../src/requests/master_api.ts";
 import { encodeJson } from "../../../../src/protocol/java_json.ts";
 import { MAX_FRAME_BYTES } from "../../../../src/remoting/frame.ts";
+import { MasterApi } from "../../../../src/requests/master_api.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
@@ -132,4 +132,58 @@ test("a reader that stays away while many rows come and go starts over", async (
 
 test("a request without a cursor gets Apache's response", async () => {
   assert.deepEqual(Object.keys(await newMaster(1).api.consumerOffsets()), ["dataVersion", "offsetTable"]);
+});
+
+test("a pending reset that changes, grows or shrinks reaches the reader", async () => {
+  const { offsets, read } = newMaster(1);
+  const resetsAfter = async (
+    change: () => unknown,
+  ) => (change(),
+    (await read()).pendingResets.map(({ queueId, offset }) => `${queueId}:${offset}`).sort().join());
+  assert.deepEqual([
+    await resetsAfter(() => offsets.reset("g", "T", 0, 2)),
+    await resetsAfter(() => offsets.reset("g", "T", 0, 3)),
+    await resetsAfter(() => offsets.reset("g", "T", 1, 4)),
+    await resetsAfter(() => offsets.takeReset("g", "T", 0)),
+  ], ["0:2", "0:3", "0:3,1:4", "1:4"]);
+});
+
+test("a reader that has left, or has lost its place, adds no work to commits", async (t) => {
+  const { offsets, link, clock, newSlave, copy } = newMaster(1);
+  const watch = t.mock.method(offsets.watchers, "watch");
+  const watchedCount = () =>
+    watch.mock.calls.filter(({ result }) => offsets.watchers.isWatching(result!)).length;
+  await OffsetReader.readOnce(clock, newSlave().api);
+  await copy();
+  link.afterPart.push(() => assert.fail("lost"));
+  await assert.rejects(copy());
+  await copy();
+  assert.equal(watchedCount(), 1);
+  link.connection.close();
+  assert.equal(watchedCount(), 0);
+  await copy();
+  assert.equal(watchedCount(), 0);
+});
+
+test("the reader that has read last is dropped last", async () => {
+  const { copy, newSlave } = newMaster(3);
+  await copy();
+  for (let i = 0; i < 7; i++) await newSlave().copy();
+  assert.equal(await copy(), 0);
+  await newSlave().copy();
+  assert.equal(await copy(), 0);
+});
+
+test("a transfer that starts over again and again is given up", async () => {
+  let partCount = 0;
+  const peer = {
+    consumerOffsets: async () => ({
+      cursor: `${++partCount}`,
+      startsOver: true,
+      hasMore: true,
+      offsetTable: {},
+    }),
+  };
+  await assert.rejects(OffsetReader.readOnce(new ManualClock(), peer), /started over 5 times/);
+  assert.equal(partCount, 6);
 });
