@@ -21,9 +21,9 @@ function newMoves(...members: [clientId: string, secondsLeft?: number][]) {
     isDown: false,
     catchUp: () => note("catch up"),
     ask: async (
-      _: string,
-      { members = enrolled },
-    ) => (enrolled.push(...members), note("enrol", members.length)),
+      question: string,
+      { members = [] as typeof enrolled, name = "" },
+    ) => (enrolled.push(...members), note(question, name || members.length)),
   };
   const share = {
     text: TEXT,
@@ -240,11 +240,17 @@ test("an earlier member waits for an absent master, and a new one begins the sha
   assert.equal((await fresh.after(0))[0], "here,dismiss");
 });
 
-test("a move waits an hour for a third master whose messages it may lack", async () => {
+test("a move waits an hour for a third master whose messages it may lack, then hands its position over", async () => {
   const { context, second } = newMoves(["clean"]);
   const { clock, peers } = context;
   clock.advance(5);
-  const third = { isDown: true, copier: { row: {} }, absentSinceMs: clock.monotonicMs(), catchUp() {} };
+  const third = {
+    name: "c",
+    isDown: true,
+    copier: { row: {} },
+    absentSinceMs: clock.monotonicMs(),
+    catchUp() {},
+  };
   const harmless = [{ ...third, isDown: false, absentSinceMs: undefined }, {
     ...third,
     copier: {},
@@ -254,7 +260,7 @@ test("a move waits an hour for a third master whose messages it may lack", async
   clock.advance(3_599_999);
   assert.equal(await second(), "catch up");
   clock.advance(1);
-  assert.equal(await second(), "catch up,move clean");
+  assert.equal(await second(), "catch up,rewind c,move clean");
 });
 
 test("members are not handed to a master that has failed since, and a cancelled move ends no share", async () => {

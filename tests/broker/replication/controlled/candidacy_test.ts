@@ -138,7 +138,7 @@ function newWatch(health: object, fitnesses: number[] | undefined, isMaster = tr
 
 test("a master whose trouble lasts for a second look has the fittest member elected", async () => {
   const { watch, look } = newWatch({ problem: "EIO" }, [SHORT_OF_SPACE, FIT, CANNOT_WRITE]);
-  assert.deepEqual([await look(0, 999), watch.fitness, watch.hasRoom, await look(1)], [
+  assert.deepEqual([await look(0, 500), watch.fitness, watch.hasRoom, await look(500)], [
     "",
     CANNOT_WRITE,
     false,
