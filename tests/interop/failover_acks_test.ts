@@ -41,6 +41,8 @@ const GRPC_GROUPS = ["java", "node", PUSH_GROUP];
 const INVISIBLE_MS = 10_000;
 /** How far the sends may run ahead of the slowest consumer. */
 const MAX_BACKLOG = 300;
+/** Most of a run waits for the clients' own timeouts, during which full speed would only cost processor time. */
+const SEND_PAUSE_MS = isLongRun ? 2 : 20;
 
 let startJava: StartDriver;
 let startPush: StartDriver;
@@ -121,7 +123,7 @@ class Traffic {
     while (this.#isSending) {
       const slowest = Math.min(...this.#ledgers.map(({ delivered }) => delivered.size));
       const isStored = this.#stored.length < slowest + MAX_BACKLOG && await this.#send(address);
-      await setTimeout(isStored ? 2 : 25);
+      await setTimeout(isStored ? SEND_PAUSE_MS : 25);
     }
   }
 
