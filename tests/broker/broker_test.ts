@@ -392,7 +392,7 @@ describe("a broker with SYNC_FLUSH", () => {
     await client.send();
     one.files.fail({ operation: "sync", code: "EIO", path: /commitlog/ });
     const answers = await Promise.all([client.send(), client.send()]);
-    for (const { code } of answers) assert.equal(code, ResponseCode.SERVICE_NOT_AVAILABLE);
+    for (const { code } of answers) assert.equal(code, ResponseCode.SYSTEM_ERROR);
     for (let i = 0; i < 3; i++) {
       const refused = await client.send();
       assert.equal(refused.code, ResponseCode.SERVICE_NOT_AVAILABLE);

@@ -70,6 +70,8 @@ class Day {
   readonly #acknowledged = new Set<string>();
   /** Delayed messages; they arrive late if the store rejects writes for a while. */
   readonly #delayed = new Set<string>();
+  /** Producers send these again, so none may be stored. */
+  readonly #refused = new Set<string>();
   readonly #topics = new Set<string>();
   #sentCount = 0;
   #position = 0;
@@ -145,10 +147,11 @@ class Day {
     if (response.code === ResponseCode.SUCCESS) {
       (delayLevel === undefined ? this.#acknowledged : this.#delayed).add(body);
     } else if (response.code === ResponseCode.SYSTEM_ERROR) {
-      assert.match(response.remark!, /topics\.json can't be written/, "only a topic that can't be made");
+      assert.match(response.remark!, /topics\.json can't be written|may or may not be stored/);
     } else {
       assert.equal(response.code, ResponseCode.SERVICE_NOT_AVAILABLE, response.remark ?? "");
       assert.match(response.remark!, /disk|full|can't|flush|written/i);
+      this.#refused.add(body);
     }
     return response;
   }
@@ -213,6 +216,7 @@ class Day {
       for (const record of recordsIn(response)) {
         assert.equal(record.queueOffset, next++, when);
         bodies.add(last = bodyOf(record));
+        assert.ok(!this.#refused.has(last), `${when}: the refused message ${parseInt(last)} is stored`);
       }
     }
     const first = [...bodies].map((body) => parseInt(body)).sort((a, b) => a - b)[0] ?? Infinity;

@@ -13,7 +13,7 @@ import type { ReplicaPolicy, Replicas } from "./replica_policy.ts";
 
 /**
  * FLUSH_TIMEOUT: stored, but not flushed in time. SLAVE_…: stored locally, but not confirmed by slaves. An
- * error: not stored.
+ * error: not stored, or not for certain (see `failedSendError`).
  */
 export type Outcome = LocalOutcome | ReplicaOutcome;
 type LocalOutcome = "STORED" | "FLUSH_TIMEOUT" | StoreRefusedError;

@@ -17,6 +17,16 @@ export function asResponseError(error: unknown): unknown {
   return error;
 }
 
+/**
+ * The error for a send whose record was appended. After a failed sync or a change of master the record may survive,
+ * whereas producers take SERVICE_NOT_AVAILABLE to mean that they can send again without a duplicate.
+ */
+export function failedSendError(error: StoreRefusedError): ResponseError {
+  if (error.reason !== "SYNC_FAILED" && !isDeposed(error)) return asResponseError(error) as ResponseError;
+  const remark = `the message may or may not be stored: ${error.message}`;
+  return new ResponseError(ResponseCode.SYSTEM_ERROR, remark, { cause: error });
+}
+
 /** Runs `attempt`. @throws ResponseError in place of a store error */
 export function mapStoreErrors<T>(attempt: () => T): T {
   try {
@@ -57,7 +67,7 @@ export function sendAnswer(outcome: Outcome, stored: Response): Response {
     const { code, remark } = STORED_ONLY[outcome];
     return { ...stored, code, remark };
   }
-  const { code, remark } = asResponseError(outcome) as ResponseError;
+  const { code, remark } = failedSendError(outcome);
   return { code, remark };
 }
 

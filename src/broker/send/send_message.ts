@@ -21,7 +21,7 @@ import { type Call, RequestCall, userOf } from "../call.ts";
 import type { Dedup } from "../dedup/open.ts";
 import { destinationOf } from "../dedup/repeat_rule.ts";
 import type { Outcome } from "../durability/durability.ts";
-import { asResponseError, sendAnswer } from "../durability/put_outcome.ts";
+import { asResponseError, failedSendError, sendAnswer } from "../durability/put_outcome.ts";
 import { recallHandleOf } from "../schedule/recall_handle.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import type { MessageKind } from "../stats/statistics.ts";
@@ -230,7 +230,10 @@ class Sender {
     result: SendResult,
   ): void {
     this.#options.durability.when(endOffset, mayWait, (outcome) => {
-      if (outcome instanceof Error) return this.#fail(call, outcome);
+      if (outcome instanceof Error) {
+        this.#options.statistics.onRefused();
+        return call.fail(failedSendError(outcome));
+      }
       result.outcome = outcome;
       if (!isNewTopic) return call.answer(result);
       const answer = () => call.answer(result);

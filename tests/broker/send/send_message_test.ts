@@ -969,18 +969,18 @@ describe("when a send is answered", () => {
     assert.deepEqual(await broker.bodies("T"), ["hello"]);
   });
 
-  test("a flush that fails: SERVICE_NOT_AVAILABLE for all who wait and all who come", async () => {
+  test("a flush that fails leaves the sends that wait in doubt, and refuses all that come", async () => {
     await start("flushDiskType=SYNC_FLUSH");
     broker.createTopic("T");
     await broker.send({ topic: "T", body: "before" });
     broker.files.fail({ operation: "sync", code: "EIO", path: /commitlog/ });
     const answers = await Promise.all(["a", "b"].map((body) => broker.send({ topic: "T", body })));
     assert.deepEqual(answers.map((answer) => answer.code), [
-      ResponseCode.SERVICE_NOT_AVAILABLE,
-      ResponseCode.SERVICE_NOT_AVAILABLE,
+      ResponseCode.SYSTEM_ERROR,
+      ResponseCode.SYSTEM_ERROR,
     ]);
     for (const answer of answers) {
-      assert.match(answer.remark!, /flush/);
+      assert.match(answer.remark!, /may or may not be stored: flush/);
       assert.deepEqual(answer.fields, { MSG_REGION: "DefaultRegion", TRACE_ON: "true" });
     }
     await refused(broker.send({ topic: "T" }), ResponseCode.SERVICE_NOT_AVAILABLE);

@@ -16,6 +16,7 @@ import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
+import { ConnectError } from "../../../remoting/errors.ts";
 import type { Request } from "../../../remoting/request.ts";
 import { withoutCredentials } from "../../../remoting/signature.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
@@ -234,7 +235,9 @@ export class SendRelay {
       const { code, remark, fields } = await client.request(address, outgoing, FORWARD_TIMEOUT_MS);
       return { code, ...remark !== null && { remark }, ...fields !== null && { fields } };
     } catch (error) {
-      return unavailable(`this broker is a slave, and can't forward to its master: ${messageOf(error)}`);
+      const remark = `this broker is a slave, and can't forward to its master: ${messageOf(error)}`;
+      if (error instanceof ConnectError) return unavailable(remark);
+      return { code: ResponseCode.SYSTEM_ERROR, remark: `the message may or may not be stored: ${remark}` };
     }
   }
 }

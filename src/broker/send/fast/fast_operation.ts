@@ -14,7 +14,7 @@ import { SysFlag } from "../../../protocol/message/sys_flag.ts";
 import { isUserTopic } from "../../../protocol/topic_rules.ts";
 import type { Appended } from "../../../store/types.ts";
 import type { Outcome, Waiter } from "../../durability/durability.ts";
-import { asResponseError } from "../../durability/put_outcome.ts";
+import { failedSendError } from "../../durability/put_outcome.ts";
 import type { SendCall, SendOperation, SendResult } from "../send_message.ts";
 import { isWritableExpiry, replaceTtl } from "./fast_expiry.ts";
 import { type FastPuts, STAMP_BYTES } from "./fast_put.ts";
@@ -190,7 +190,7 @@ class PendingCall implements Waiter<Outcome>, SendResult {
     this.#puts.onSettled(this.#startMs);
     if (outcome instanceof Error) {
       this.#puts.options.statistics.onRefused();
-      return this.#call.fail(asResponseError(outcome));
+      return this.#call.fail(failedSendError(outcome));
     }
     this.outcome = outcome;
     this.#call.answer(this);

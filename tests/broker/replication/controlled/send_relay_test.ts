@@ -9,6 +9,7 @@ import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import type { OutgoingRequest } from "../../../../src/remoting/command.ts";
 import { Dispatch } from "../../../../src/remoting/dispatch.ts";
+import { ConnectError } from "../../../../src/remoting/errors.ts";
 import { type Handler, LATER, type Request } from "../../../../src/remoting/request.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
@@ -203,13 +204,19 @@ test("a forwarded send has the epoch and the user who signed it, but neither the
   });
 });
 
-test("a send that can't be forwarded fails so that the producer tries another set", async () => {
+test("a send that can't be forwarded counts as not stored only if it has not left", async () => {
   const answers = [
     await forwarded(undefined, () => ({ code: 0 })),
+    await forwarded("b:1", () => Promise.reject(new ConnectError("refused"))),
     await forwarded("b:1", () => assert.fail("no answer")),
   ];
-  assert.deepEqual(answers.map(({ code }) => code), Array(2).fill(ResponseCode.SERVICE_NOT_AVAILABLE));
-  assert.match(answers[1].remark!, /no answer/);
+  const { SERVICE_NOT_AVAILABLE, SYSTEM_ERROR } = ResponseCode;
+  assert.deepEqual(answers.map(({ code }) => code), [
+    SERVICE_NOT_AVAILABLE,
+    SERVICE_NOT_AVAILABLE,
+    SYSTEM_ERROR,
+  ]);
+  assert.match(answers[2].remark!, /may or may not be stored.*no answer/);
 });
 
 test("a slave that was never master holds no send of a client, and is idle without a timer", () => {
