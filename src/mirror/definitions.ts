@@ -6,7 +6,8 @@ import { describeError } from "../admin/checks/sentences.ts";
 import { attributeChanges } from "../admin/config_change.ts";
 import type { serially } from "../base/loop/serially.ts";
 import { type Attribute, GROUP_ATTRIBUTES, TOPIC_ATTRIBUTES } from "../protocol/attributes.ts";
-import { isClosedByMirror, MIRROR_CLOSED, type Stream } from "../protocol/bodies/mirror.ts";
+import { isClosedByMirror, MIRROR_CLOSED, MIRROR_FOLLOWS, type Stream } from "../protocol/bodies/mirror.ts";
+import type { GroupConfig } from "../protocol/bodies/subscription_group.ts";
 import { isWritable, Perm, type TopicConfig } from "../protocol/bodies/topic_config.ts";
 import { isRetryTopic } from "../protocol/message/retry_topic.ts";
 import { ResponseError } from "../protocol/response_error.ts";
@@ -25,7 +26,8 @@ export class Definitions {
   readonly #queueCounts = new Map<string, number>();
   /** The settings that each topic was last given. */
   readonly #topics = new Map<string, { queueCount: number; attributes: TopicConfig["attributes"] }>();
-  readonly #groups = new Set<string>();
+  /** The settings that each group last had at the source. */
+  readonly #groups = new Map<string, GroupConfig>();
 
   /** @param inOrder shared by all that change the target's topics @param isCutOver topics are then left open */
   constructor(
@@ -63,14 +65,14 @@ export class Definitions {
         this.#topics.set(topic, settings);
       });
     }
-    const fresh = [...groups.values()].filter(({ groupName }) => !this.#groups.has(groupName));
-    // Groups that the target has keep their settings.
-    const known = fresh.length === 0 ? undefined : await groupConfigs(target);
-    for (const config of fresh) {
+    const changed = [...groups.values()].filter((one) =>
+      !isDeepStrictEqual(this.#groups.get(one.groupName), one)
+    );
+    const known = changed.length === 0 ? undefined : await groupConfigs(target);
+    for (const config of changed) {
       await attempt(`the group ${config.groupName}`, async () => {
-        const attributes = attributeChanges(knownOf(config.attributes, GROUP_ATTRIBUTES));
-        if (!known!.has(config.groupName)) await putGroup(target, { ...config, attributes });
-        this.#groups.add(config.groupName);
+        await copyGroup(target, config, known!.get(config.groupName), isCutOver);
+        this.#groups.set(config.groupName, config);
       });
     }
     this.problems = problems;
@@ -108,6 +110,20 @@ async function copyTopic(
   if (known?.readQueueNums === count && known.perm === perm && attributes.length === 0) return;
   const changed = { ...known ?? config, readQueueNums: count, writeQueueNums: count, perm };
   await putTopic(target, changed, attributeChanges(attributes));
+}
+
+/** A group that no mirror has created keeps its settings. @param known the target's group */
+async function copyGroup(
+  target: AdminPeer,
+  config: GroupConfig,
+  known: GroupConfig | undefined,
+  isCutOver: boolean,
+): Promise<void> {
+  if (known !== undefined && (isCutOver || known.attributes.get(MIRROR_FOLLOWS) !== "true")) return;
+  const attributes = new Map(knownOf(config.attributes, GROUP_ATTRIBUTES)).set(MIRROR_FOLLOWS, "true");
+  if (isDeepStrictEqual(known, { ...config, attributes })) return;
+  const deleted = [...known?.attributes.keys() ?? []].filter((name) => !attributes.has(name));
+  await putGroup(target, { ...config, attributes: attributeChanges(attributes, deleted) });
 }
 
 /** @param knowsMirrors false for Apache's brokers and older versions, which can only take the topic from the routes */

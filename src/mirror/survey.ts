@@ -23,6 +23,9 @@ import { consumeStats, maxOffset, minOffset } from "../requests/offsets.ts";
 import { parseSettings } from "../requests/settings_text.ts";
 import { topicStats } from "../requests/topics.ts";
 
+/** How often the settings of known groups are read again. */
+const GROUP_SETTINGS_MS = 10_000;
+
 export interface SourceQueue {
   readonly topic: string;
   readonly queueId: number;
@@ -61,6 +64,7 @@ export class Surveyor {
   readonly #timerPrecisionMs: number | undefined;
   /** Undefined for a name with offsets that is no group, such as a member of a broadcasting one. */
   readonly #groups = new Map<string, GroupConfig | undefined>();
+  #groupsReadMs = -Infinity;
 
   static async of(master: AdminPeer, matches: (topic: string) => boolean): Promise<Surveyor> {
     return new Surveyor(master, matches, parseSettings(await brokerConfig(master)));
@@ -132,8 +136,10 @@ export class Surveyor {
   ) {
     const consuming = Object.keys(offsets).map((key) => key.split("@"))
       .filter(([topic, group]) => mirrored.has(topic) && !isSystemGroup(group));
-    if (consuming.some(([, group]) => !this.#groups.has(group))) {
+    const isOutdated = performance.now() - this.#groupsReadMs >= GROUP_SETTINGS_MS;
+    if (consuming.some(([, group]) => isOutdated || !this.#groups.has(group))) {
       const configs = await groupConfigs(this.#master);
+      this.#groupsReadMs = performance.now();
       for (const [, group] of consuming) this.#groups.set(group, configs.get(group));
     }
     const pairs = new Map<string, { group: string; topic: string }>();

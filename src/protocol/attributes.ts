@@ -4,7 +4,7 @@
  * the console need; the attribute's behaviour is the only other place. [RMQ TopicAttributes, SubscriptionGroupAttributes]
  */
 import { parseMoment } from "../base/text/time_text.ts";
-import { MIRROR_CLOSED } from "./bodies/mirror.ts";
+import { MIRROR_CLOSED, MIRROR_FOLLOWS } from "./bodies/mirror.ts";
 import type { TopicConfig } from "./bodies/topic_config.ts";
 import { DELIVERIES, DELIVERY, MEMBER_TIMEOUT, MEMBER_TIMEOUT_RANGE, memberTimeoutMs } from "./broadcast.ts";
 import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "./dedup.ts";
@@ -171,6 +171,7 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
   ["priority.factor", { changeable: true, problem: between(0, 100) }],
   // rmq only: the definition of a durable JMS subscription.
   ["jms.subscription", { changeable: true, problem: () => undefined }],
+  [MIRROR_FOLLOWS, { changeable: true, problem: oneOf(["true", "false"]) }],
   [DELIVERY, {
     changeable: true,
     problem: oneOf(DELIVERIES),

@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Definitions, openTopic } from "../../src/mirror/definitions.ts";
+import { groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { topicConfig } from "../../src/protocol/bodies/topic_config.ts";
+import { groupConfigs, putGroup } from "../../src/requests/groups.ts";
 import { twoSites } from "./sites.ts";
 
 test("a mirror that has not noticed a cutover does not close the target again", async () => {
@@ -21,4 +23,27 @@ test("a mirror that has not noticed a cutover does not close the target again", 
   await update({ "mirror.closed": "true" });
   await west.send("orders", ["after"]);
   assert.deepEqual(await west.bodies("orders"), ["after"]);
+});
+
+test("the groups that a mirror has created follow the source's settings until the cutover", async () => {
+  await using sites = await twoSites();
+  const target = sites.west.master();
+  await putGroup(target, groupConfig("own"));
+  const own = (await groupConfigs(target)).get("own");
+  /** Each call is a new mirror, which knows nothing of the last. */
+  const settingsAfter = async (consumeEnable: boolean, attributes: [string, string][], isCutOver = false) => {
+    const configOf = (name: string) => ({
+      ...groupConfig(name),
+      consumeEnable,
+      attributes: new Map(attributes),
+    });
+    const groups = new Map(["copied", "own"].map((name) => [name, configOf(name)]));
+    await new Definitions(target, (work) => work(), isCutOver).update({ topics: new Map(), groups }, []);
+    const found = await groupConfigs(target);
+    assert.deepEqual(found.get("own"), own);
+    return [found.get("copied")!.consumeEnable, found.get("copied")!.attributes.get("priority.factor")];
+  };
+  assert.deepEqual(await settingsAfter(false, [["priority.factor", "5"]]), [false, "5"]);
+  assert.deepEqual(await settingsAfter(true, []), [true, undefined]);
+  assert.deepEqual(await settingsAfter(false, [], true), [true, undefined]);
 });

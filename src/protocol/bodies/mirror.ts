@@ -22,6 +22,9 @@ export const MIRROR_LATE_MS = 60_000;
  */
 export const MIRROR_CLOSED = "mirror.closed";
 
+/** The attribute of a group that a mirror has created. Its settings follow the source's until the cutover. */
+export const MIRROR_FOLLOWS = "mirror.follows";
+
 export function isClosedByMirror({ attributes }: { attributes: ReadonlyMap<string, string> }): boolean {
   return attributes.get(MIRROR_CLOSED) === "true";
 }
