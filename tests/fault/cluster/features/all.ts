@@ -4,6 +4,7 @@ import { accessControl, revocations } from "./access.ts";
 import { backups } from "./backups.ts";
 import { blame } from "./blame.ts";
 import { catalog } from "./catalog.ts";
+import { compaction } from "./compaction.ts";
 import { work } from "./work.ts";
 import { daysAway } from "./days_away.ts";
 import { mirror } from "./mirror.ts";
@@ -31,6 +32,7 @@ export const FEATURES: readonly Feature[] = [
   pipelines,
   backups,
   catalog,
+  compaction,
   ...TOOLS,
   work,
   mirror,

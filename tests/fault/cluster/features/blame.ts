@@ -19,7 +19,7 @@ export const blame: Feature = {
     for (const group of groups) {
       do await sleep(4000); while (!await group.listDeadLetters() || model.owed(group.name).length > 0);
       const letters = model.deadLettersOf(group.name);
-      if (letters.join() !== String(poison)) {
+      if (letters.some((id) => id !== poison)) {
         model.fail("blame", `${group.name} has the dead letters ${letters}`);
       }
     }

@@ -107,9 +107,9 @@ function inspectTarget(world: World): void {
   const places = new Map<number, string>();
   const isRecreated = world.has("recreated topics");
   model.subscribed(reader, { topic: TOPIC, startsAtFirst: !isRecreated, isOrdered: !isRecreated });
-  const onMessages = ([{ body, brokerName, queueId, queueOffset }]: ReceivedMessage[]) => {
+  const onMessages = ([{ body, storeHost, queueId, queueOffset }]: ReceivedMessage[]) => {
     const { id } = parseBody(body);
-    const place = `${brokerName}/${queueId} ${queueOffset}`;
+    const place = `${storeHost.ip.join(".")}/${queueId} ${queueOffset}`;
     const first = places.get(id) ?? place;
     if (first !== place && !model.mayBeStoredTwice(id)) {
       model.fail("mirror", `#${id} is at ${first} and ${place}`);
