@@ -266,3 +266,44 @@ test("each word of ACL 1.0 grants what it says, and a migration warns that white
     );
     assert.match(lines.join("\n"), /unknown permission "ANY".*\n.*10\.0\.0\.1 need a user in ACL 2\.0/);
   }));
+
+test("topics and groups have defaults of their own, and a migration adds a denial only where a default would grant more", () => {
+  const more =
+    "  defaultTopicPerm: PUB\n  defaultGroupPerm: SUB\n  topicPerms: [wider=PUB|SUB, other=SUB, closed=DENY]\n";
+  const [account] = parseAclFile(`accounts:\n${accountOf("service", more)}`).accounts;
+  const scheme = plainScheme({ byKey: new Map([["service", account]]) } as never, undefined);
+  const needs = [
+    onTopic("T", "Pub"),
+    onTopic("T", "Sub"),
+    onGroup("G", "Sub"),
+    onGroup("RMQ_SYS_TRACE_TOPIC", "Pub"),
+  ];
+  assert.deepEqual(needs.map((need) => scheme.denial("service", need, {} as never) === undefined), [
+    true,
+    false,
+    true,
+    false,
+  ]);
+  const defaults = migratedUser(account).rules.list.filter(({ policyType }) => policyType === "Default");
+  assert.deepEqual([defaults.map(({ resource }) => resource), account.isDisabled], [[
+    "Topic:other",
+    "Group:*",
+    "Topic:*",
+  ], false]);
+});
+
+test("a white list goes only to one of the broker's own files, and keeps what is between braces", () =>
+  inDirectory(async (home) => {
+    const { accounts, ask, paths } = openedIn(home, `accounts:\n${accountOf("service")}`);
+    const put = (aclFileFullPath: string) =>
+      ask(RequestCode.UPDATE_GLOBAL_WHITE_ADDRS_CONFIG, {
+        aclFileFullPath,
+        globalWhiteAddrs: "10.0.0.{1,22,33}",
+      });
+    assert.match(
+      (await put(join(home, "other.yml"))).remark!,
+      /other\.yml is not one of this broker's ACL files/,
+    );
+    await put(paths[0]);
+    assert.deepEqual(accounts.files.get(paths[0])!.whiteAddresses, ["10.0.0.{1,22,33}"]);
+  }));

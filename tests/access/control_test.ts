@@ -266,3 +266,25 @@ test("a weak password is named for what it is", () => {
     undefined,
   ]);
 });
+
+test("a lease that only copies renew is reported a whole duration after the watch began, and then once", async () => {
+  const clock = new ManualClock();
+  clock.advance(9000);
+  const lease = new AccessLease({ clock, durationMs: 2000 });
+  const lines = await logged((soFar) => {
+    lease.watch(() => {});
+    assert.deepEqual([1500, 500, 5000].map((ms) => (clock.advance(ms), soFar().length)), [0, 1, 1]);
+  }, "info");
+  assert.deepEqual([lines.length, lease.isHeld], [1, false]);
+});
+
+test("a right counts only for a connection that has proven its user, and one of its actions is enough", () => {
+  const { control, source, check } = newControl();
+  const wouldAllow = (need: Need) => control.wouldAllow({ username: "team", source, request: "10" }, need);
+  assert.deepEqual([
+    wouldAllow(SEND),
+    check("team"),
+    wouldAllow(SEND),
+    wouldAllow(onTopic("T", "Sub", "Pub")),
+  ], [false, "ok", true, true]);
+});

@@ -108,3 +108,31 @@ test("a body and a password may have any size, but a very long header is left to
     false,
   ]);
 });
+
+test("every character of a signature counts", () => {
+  const signature = createHmac("sha1", "secret").update("a").digest("base64");
+  const passes = (text: string) => {
+    const bytes = Buffer.from(`a${text}`);
+    const request = {
+      bytes,
+      view: new DataView(bytes.buffer, bytes.byteOffset),
+      headerStart: 0,
+      headerEnd: 29,
+      bodyEnd: 29,
+    };
+    return new FrameVerifier("secret").verifies(request, {
+      values: [{ start: 0, end: 1 }],
+      signature: { start: 1, end: 29 },
+    });
+  };
+  assert.deepEqual(
+    [signature, ...Array.from(signature, (_, at) => [...signature].with(at, "-").join(""))].filter(passes),
+    [signature],
+  );
+});
+
+test("a value that is refused half way is not verified by what precedes it", () => {
+  for (const text of ["\\n", '"', "é"]) {
+    for (const signed of ["", "a"]) assert.ok(!verifies(`a${text}`, signed));
+  }
+});

@@ -5,7 +5,9 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { Waivers } from "../../src/access/lending.ts";
+import { type Lender, LentClient, Waivers } from "../../src/access/lending.ts";
+import { Dispatch } from "../../src/remoting/dispatch.ts";
+import { RemotingServer } from "../../src/remoting/server.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 
 const SRC = fileURLToPath(new URL("../../src", import.meta.url));
@@ -43,4 +45,23 @@ test("the servers of gRPC, MQTT and JMS reach other brokers only through a lent 
   // These ask for the addresses of gRPC ports, and for nothing that a client names.
   assert.deepEqual(ownRequests, ["grpc/backend.ts", "grpc/topic_routes.ts"]);
   assert.deepEqual(filesWith(/\bmaySign\b/), ["access/lending.ts", "remoting/client.ts"]);
+});
+
+test("a lent client signs only while access control is open and vouches for its port", async () => {
+  const signers: (string | undefined)[] = [];
+  const dispatch = new Dispatch(
+    new Map([[1, ({ fields }) => (signers.push(fields?.AccessKey), { code: 0 })]]),
+  );
+  const server = await RemotingServer.listen({ dispatch, host: "127.0.0.1", port: 0 });
+  let lender: Lender | undefined;
+  const client = new LentClient("mqtt", () => lender, {
+    credentials: { accessKey: "inner", secretKey: "secret" },
+  });
+  for (const port of [undefined, "grpc", "mqtt"]) {
+    lender = port === undefined ? undefined : { mayLend: (asked) => asked === port };
+    await client.request(`127.0.0.1:${server.port}`, { code: 1 }, 60_000);
+  }
+  await client.close();
+  await server.close();
+  assert.deepEqual(signers, [undefined, undefined, "inner"]);
 });

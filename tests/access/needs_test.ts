@@ -14,6 +14,8 @@ import { brokerNeeds, type MessageAt } from "../../src/access/gate/broker_needs.
 import { nameServerNeeds, type NeedsTable } from "../../src/access/gate/needs.ts";
 import { KNOWN_VERSION_FIELD } from "../../src/access/quotas/copy.ts";
 import type { Fields } from "../../src/protocol/header.ts";
+import { PARCELS_NAMESPACE } from "../../src/protocol/headers/name_server.ts";
+import { mqttGroupOf } from "../../src/protocol/mqtt_groups.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { PARTIAL_FIELD } from "../../src/protocol/sight.ts";
 
@@ -244,5 +246,39 @@ test("a question about a group or a message needs the rights on both, and one ab
       { actions, isAnyResource },
     ) => [actions, isAnyResource]),
     [[["Sub", "Get"], true]],
+  );
+});
+
+test("lists in a body, and fields that change a request's kind, are all checked", () => {
+  const ofGroup = { group: "g", topic: "t" };
+  const cases: [names: string, needs: string, fields: Fields, body?: object][] = [
+    ["HEART_BEAT", "Sub Group:g, Sub Topic:t", {}, {
+      clientID: "c",
+      consumerDataSet: [{ groupName: "g", subscriptionDataSet: [{ topic: "t", subString: "*" }] }],
+    }],
+    ["LITE_SUBSCRIPTION_CTL", "Sub Group:g, Sub Topic:t", {}, {
+      subscriptionSet: [{ ...ofGroup, action: "PARTIAL_ADD" }],
+    }],
+    ["DELETE_TOPIC_IN_BROKER_LIST", "Delete Topic:t, Delete Topic:u", {}, { topicList: ["t", "u"] }],
+    ["DELETE_SUBSCRIPTION_GROUP_LIST", "Delete Group:g, Delete Group:h", {}, { groupNameList: ["g", "h"] }],
+    ["UPDATE_AND_CREATE_SUBSCRIPTIONGROUP", "Create Group:g", {}, { groupName: "g" }],
+    ["KICK_MQTT_SESSION", `Update Group:${mqttGroupOf("i")} or Update Cluster:c`, { clientId: "i" }],
+    ["EXCHANGE_BROKER_HA_INFO", "super", { masterHaAddress: "a:1" }],
+    ["CONSUMER_SEND_MSG_BACK", "Sub Group:g_t, Pub|Sub Topic:t, Sub Topic:u", {
+      group: "g_t",
+      offset: "0",
+      queueOffset: "0",
+      originTopic: "u",
+    }],
+  ];
+  for (const [names, text, fields, body] of cases) {
+    assert.equal(needed(BROKER, names, fields, body), text, names);
+  }
+  assert.equal(needed(BROKER, "UPDATE_BROKER_CONFIG", {}, "brokerPermission=6"), "Update Cluster:c");
+  assert.equal(
+    needed(nameServerNeeds(), "GET_KV_CONFIG GET_KVLIST_BY_NAMESPACE PUT_KV_CONFIG DELETE_KV_CONFIG", {
+      namespace: PARCELS_NAMESPACE,
+    }),
+    "super",
   );
 });

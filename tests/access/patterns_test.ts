@@ -7,8 +7,9 @@ import { parseAclFile } from "../../src/access/plain/acl_file.ts";
 import { plainScheme } from "../../src/access/plain/scheme.ts";
 import { parseWhiteList } from "../../src/access/plain/white_list.ts";
 import { RuleSet } from "../../src/access/users/rules.ts";
+import { userScheme } from "../../src/access/users/scheme.ts";
 import type { Rule } from "../../src/protocol/bodies/users.ts";
-import { parseIp } from "../../src/remoting/host_address.ts";
+import { hostAddress, parseIp } from "../../src/remoting/host_address.ts";
 import { allow, deny } from "./closed_broker.ts";
 
 const ruleOn = (resource: string, given: Partial<Rule> = {}): Rule => ({
@@ -287,4 +288,28 @@ test("the sets of rules that are kept for sharing are small and few", () => {
   const first = RuleSet.shared(rulesOf(1));
   for (let count = 0; count < 256; count++) RuleSet.shared(rulesOf(1, `other${count}`));
   assert.notEqual(RuleSet.shared(rulesOf(1)), first);
+});
+
+test("one rule among several is enough for a right on any resource, and a refusal tells a denial from a missing rule", () => {
+  const rules = [
+    ruleOn("Topic:A", { decision: "Deny" }),
+    ruleOn("Topic:B"),
+    ruleOn("Topic:C", { actions: ["Get"] }),
+  ];
+  assert.ok(new RuleSet(rules).allowsSomewhere(onTopic("T", "Pub"), parseIp("::1")!));
+  const scheme = userScheme({ get: () => ({ rules: new RuleSet(rules) }) } as never, {} as never);
+  const reasonFor = (topic: string) =>
+    scheme.denial("team", onTopic(topic, "Pub"), { source: hostAddress("::1", 1), request: "" })!.split(
+      ", ",
+    )[1];
+  assert.deepEqual(["A", "C"].map(reasonFor), ["the decision is deny.", "no matched policies."]);
+});
+
+test("each spelling of every address matches all, and numbers that 4.x rewrites are recognized at any length", () => {
+  assert.ok(parseWhiteList("*:*:*:*:*:*:*:*")(parseIp("10.0.0.1")!));
+  const warns = (secret: string) => fileWith(`secretKey: ${secret}`).warnings.length > 0;
+  assert.deepEqual(["123456.0", "12_345_678", "x1234.50", "1234.50x"].filter(warns), [
+    "123456.0",
+    "12_345_678",
+  ]);
 });

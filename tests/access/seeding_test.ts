@@ -164,3 +164,8 @@ test("with a key, the file is written again only for a new key, and keys may hav
       message: new RegExp(`^${passwordKeyFile}: a key needs at least 32`),
     });
   }));
+
+test("only the missing first users of a release's table count as deleted, and lastingly", async () => {
+  const users = await open(newFile(releasedTable("admin", "kept")), "root", ["kept"]);
+  assert.deepEqual([users.deletions.list, namesIn(users)], [[["root", true]], "admin,inner,kept"]);
+});

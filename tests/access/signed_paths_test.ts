@@ -153,3 +153,28 @@ test("sends and pulls on the fast paths count for their user's quota", () =>
     const answer = await broker.ask(signed("root", { code: RequestCode.GET_QUOTAS }));
     assert.deepEqual(quotaUsesFromJson(parseJson(bodyBytes(answer))).map(({ used }) => used), [4, 4 * 5]);
   }));
+
+test("a fast path takes no request whose user, signature or layout it can't vouch for", () =>
+  withConnection([], async (ask) => {
+    const without = ({ fields, ...request }: OutgoingRequest, name: string) => ({
+      ...request,
+      fields: Object.fromEntries(Object.entries(fields!).filter(([key]) => key !== name)),
+    });
+    for (const request of [send("orders"), ORDERS]) {
+      const good = signed("alice", request);
+      for (const _ of [1, 2, 3]) await ask(good);
+      for (
+        const bad of [without(good, "AccessKey"), without(good, "Signature"), {
+          ...good,
+          fields: { ...good.fields, more: "1" },
+        }]
+      ) {
+        assert.deepEqual([await ask(bad), await ask(good)], ["refused", "fast"]);
+      }
+      assert.equal(
+        await ask(signed("alice", { ...request, fields: { ...request.fields, more: "1" } })),
+        "ordinary",
+      );
+    }
+    assert.equal(await ask(signed("alice", without(send("orders"), "b"))), "refused");
+  }));

@@ -211,3 +211,15 @@ test("the audit log names who was changed, and which rules", async () => {
     /User:root .*User:team.*Topic:u.*\n.*Custom rule for Topic:u of User:team.*\n.*deleted User:team/,
   );
 });
+
+test("a user's rules are shown alone or by the page, and a list that is too long for a frame is refused", async () => {
+  const server = new Server();
+  const [own] = await server.ask("AUTH_LIST_ACL", {});
+  assert.deepEqual(await server.ask("AUTH_GET_ACL", { subject: "User:team" }), own);
+  assert.deepEqual(
+    await server.ask("AUTH_LIST_ACL", { [PAGE_FIELD]: `${Math.floor(leafOf("root") / 256)}` }),
+    [],
+  );
+  server.users.tree.values = () => Array(100_001).fill(server.users.get("root")).values();
+  assert.match(await server.ask("AUTH_LIST_USERS", {}), /more than 100000 users match/);
+});

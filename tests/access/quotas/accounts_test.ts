@@ -277,3 +277,19 @@ test("closed connections are looked for again only once the waits have doubled",
   assert.deepEqual([endedAfter(1000, false), endedAfter(24, true), endedAfter(1, true)], [0, 0, 24]);
   assert.deepEqual([endedAfter(999, true), endedAfter(1, true)], [24, 1024]);
 });
+
+test("a wait that begins late ends as many milliseconds later, and a flood is rejected with one error", () => {
+  const { quotas, clock } = quotasOf({ "User:shop": { sendMessages: 1 } });
+  const meter = quotas.meter("send", "shop", "T")!;
+  clock.advance(1000);
+  quotas.delay(meter, 10, () => {});
+  assert.deepEqual([9, 1].map((ms) => (clock.advance(ms), meter.tightest.waitingCount)), [1, 0]);
+  assert.equal(meter.reject(2), meter.reject(2));
+  assert.notEqual(quotas.version, quotasOf({ "User:shop": { sendMessages: 2 } }).quotas.version);
+});
+
+test("a server that knows no super users spares nobody the default", () => {
+  const quotas = new Quotas(new ManualClock());
+  quotas.use(tableOf({ "User:*": { sessions: 0 } }));
+  assert.ok(quotas.covers("admin"));
+});

@@ -39,7 +39,10 @@ function screened(recent = new RecentMessages()) {
   /** The checksums that the store was given, by offset. */
   const crcs: (number | undefined)[] = [];
   const state = { isFilling: false, longestCount: 0 };
-  const append = (message: EncodedMessage) => crcs.push(message.knownBodyCrc) - 1;
+  const append = (message: EncodedMessage) => {
+    assert.equal(message.knownBodyCrc ?? bodyCrc(message.body), bodyCrc(message.body));
+    return crcs.push(message.knownBodyCrc) - 1;
+  };
   const store = {
     appendEncoded: (message: EncodedMessage) => ({
       physicalOffset: append(message),
@@ -123,4 +126,11 @@ test("while the table is being filled, and for a batch that is one record, only 
     append(described("a", "A", { topic: "U" }));
     assert.throws(() => append(described("a", "A")), MAY_REPEAT);
   }
+});
+
+test("a DEDUP_KEY holds back its message whatever the unique key and the body are", () => {
+  const { appendOne } = screened();
+  const more = "DEDUP_KEY\x01order";
+  appendOne(described("a", "A", { more }));
+  assert.throws(() => appendOne(described("b", undefined, { more })), MAY_REPEAT);
 });

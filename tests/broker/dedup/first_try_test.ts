@@ -191,3 +191,32 @@ test("hashes spread over the buckets, so that a full table finds each of its ent
   hashes.forEach((hash, offset) => table.add(hash, offset, 5, 0));
   assert.deepEqual(hashes.flatMap((hash) => table.offsetsOf(hash, 0)), [...hashes.keys()]);
 });
+
+test("a repeat has the same flag and body, or else the same DEDUP_KEY in the same scope", () => {
+  assert.deepEqual(
+    [{}, { flag: 1 }, { body: Buffer.from("b") }].map((change) => isRepeat({ ...PLAIN, ...change }, PLAIN)),
+    [true, false, false],
+  );
+  const keyed = {
+    DEDUP_KEY: "d",
+    originMqttTopic: "T/a",
+    INNER_MQTT_TOPIC: "T/a",
+    INNER_MULTI_DISPATCH: "a",
+  };
+  assert.deepEqual(
+    [...Object.keys(keyed), "TAGS"].filter((name) =>
+      isRepeat(draftOf({ ...keyed, [name]: "other" }), draftOf(keyed))
+    ),
+    ["TAGS"],
+  );
+});
+
+test("a table gives no entry that has expired, was dropped or was overwritten", () => {
+  const table = new RecentTable(28 * 4);
+  for (const [offset, expirySeconds] of [5, 9, 5, 9].entries()) table.add(1, offset, expirySeconds, 0);
+  assert.deepEqual(table.offsetsOf(1, 6), [3, 1]);
+  table.dropExpired(6);
+  assert.deepEqual(table.offsetsOf(1, 0), [3, 2, 1]);
+  for (const offset of [4, 5]) table.add(1, offset, 9, 0);
+  assert.deepEqual(table.offsetsOf(1, 0), [5, 4, 3, 2]);
+});

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { openDedup } from "../../../src/broker/dedup/open.ts";
 import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
+import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { turns } from "../../harness/until.ts";
 import { fields, OVERHEAD_BYTES, recordBytes } from "../../store/parts.ts";
@@ -18,17 +19,25 @@ const LOG = Buffer.concat(
 const configOf = (window: string, topic = "T") =>
   topicConfig(topic, { attributes: new Map([["dedup.window", window]]) });
 
+const secondsOf = (clock: ManualClock) => Math.floor(clock.nowMs() / 1000);
+
 /** The saved table covers the log up to 100, and the log ends at 200. */
 function opened(
-  { isSlave = false, controllerMode = true, windows = { T: "1m" } as Record<string, string> } = {},
+  {
+    isSlave = false,
+    controllerMode = true,
+    recent = new RecentMessages(),
+    windows = { T: "1m" } as Record<string, string>,
+  } = {},
 ) {
   const clock = new ManualClock();
-  const recent = new RecentMessages();
   const saves: number[] = [];
   const coverage = { seed: 1, endOffset: 100, windows: [["T", 60_000, 0], ["Late", 60_000, 50]] };
   Object.assign(recent.saved, {
-    load: (_place, _table, _now, fits) => fits(coverage) ? coverage : undefined,
-    save: (_place, _table, { endOffset }) => saves.push(endOffset),
+    load: (_place, _table, nowSeconds, fits) =>
+      nowSeconds === secondsOf(clock) && fits(coverage) ? coverage : undefined,
+    save: (_place, _table, { endOffset }, nowSeconds) =>
+      saves.push(nowSeconds === secondsOf(clock) ? endOffset : NaN),
   });
   const reads = Promise.withResolvers<void>();
   const store = {
@@ -149,4 +158,33 @@ test("a slave that stops claims no more than it has read", async () => {
   const { recent, hooks, round, endReads } = opened({ isSlave: true });
   await Promise.all([round(400), hooks.stop(), endReads()]);
   assert.equal(recent.coveredOffset, 100);
+});
+
+test("while a master reads, its fast path takes nothing of a window's topic, and a stop fails the sends that wait", async () => {
+  const { dedup, hooks, endReads } = opened();
+  assert.throws(
+    () => dedup.screen({} as never).appendEncodedBatch({ knownTopic: { text: "T" } } as never, {} as never),
+    /may be a repeat/,
+  );
+  const codes: number[] = [];
+  dedup.held.add(1, {
+    resume: () => assert.fail("the table is not whole"),
+    fail: ({ code }) => void codes.push(code),
+  });
+  await Promise.all([hooks.stop(), endReads()]);
+  assert.deepEqual(codes, [ResponseCode.SERVICE_NOT_AVAILABLE]);
+});
+
+test("a member keeps its table through a change of role, and topics without a window don't keep it from being loaded", async () => {
+  const first = opened({ isSlave: true, windows: { T: "1m", "%RETRY%G": "1m" } });
+  await first.endReads();
+  await first.hooks.stop();
+  const { table, seed } = first.recent;
+  const { dedup, recent } = opened({ recent: first.recent });
+  assert.deepEqual([seed, recent.table === table, recent.coveredOffset, dedup.held.isHolding], [
+    1,
+    true,
+    200,
+    false,
+  ]);
 });

@@ -2,6 +2,7 @@
 /** The cache of the table. A broker that can't use it reads the log, so only these tests see whether it works. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { RecentMessages } from "../../../src/broker/dedup/recent_messages.ts";
 import { RecentTable } from "../../../src/broker/dedup/recent_table.ts";
 import { type Coverage, SavedTable, type SavedWindow } from "../../../src/broker/dedup/saved_table.ts";
 import { logged } from "../../harness/logged.ts";
@@ -159,4 +160,23 @@ test("a disk that fails is logged once each time, and loses no entry", async () 
     "write",
     "be read",
   ]);
+});
+
+test("blocks that don't follow each other are not taken, files count by their numbers, and none stays open", () => {
+  const cache = new Cache(2);
+  for (let count = 0; count < 11; count++) cache.add(2);
+  const ninth = cache.files.read("/dedup/9");
+  cache.files.remove("/dedup/9");
+  for (const name of ["9", "x8"]) cache.files.replace(`/dedup/${name}`, ninth);
+  assert.deepEqual([cache.restart()?.endOffset, cache.files.openPaths], [22, []]);
+  cache.add(2).files.replace("/dedup/10", ninth);
+  assert.equal(cache.restart(), undefined);
+});
+
+test("a table that forgets its entries forgets what it has saved of them", () => {
+  const cache = new Cache().add(1);
+  const recent = Object.assign(new RecentMessages(), { saved: cache.saved });
+  assert.equal(cache.saved.isBehind(cache.coverage(), 0), false);
+  recent.forget();
+  assert.equal(cache.saved.isBehind(cache.coverage(), 0), true);
 });

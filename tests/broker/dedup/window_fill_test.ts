@@ -317,3 +317,33 @@ test("the log is read from the start of the longest of several windows", async (
   windows.update([configOf("C", "2s")], () => true, 0);
   assert.ok(fill.isWider);
 });
+
+test("the search by time goes on past a part of the log without a whole record, and the reader past a file's last bytes", async () => {
+  assert.equal(
+    offsetBefore({ minPhysicalOffset: 7, writtenOffset: 9 * MB, recordBefore: () => undefined } as never, 1),
+    7,
+  );
+  for (const restBytes of [0, 7, 8]) {
+    assert.deepEqual(await readAll([[0, 100], [100, 3996 - restBytes], [4096, 100]], 4096), [0, 100, 4096]);
+  }
+});
+
+test("a fill goes through every range that the queues name, and gives the table their records", async () => {
+  const { store, recent, windows, setWindow, catchUp } = newFill(40);
+  const record = fields("", { properties: "UNIQ_KEY\x01k" });
+  const { length } = recordBytes(record);
+  Object.assign(store, {
+    queueIdsOf: (topic: string) => topic === "T" ? [0] : [],
+    maxOffset: () => 2,
+    offsetByTime: () => 0,
+    placeInOrder: (_: string, _queueId: number, at: number) => ({
+      physicalOffset: (20 + 10 * at) * MB,
+      size: length,
+    }),
+    readLog: async (target: Buffer, _at: number, physicalOffset: number) =>
+      recordBytes(record, { physicalOffset, storeTimestampMs: 40_000 }).copy(target),
+  });
+  setWindow("30s");
+  assert.deepEqual([await logged(catchUp), recent.coveredOffset], [[], 40 * MB]);
+  assert.deepEqual(windows.offsetsOf(draftHashOf(windows.of("T")!, record as never)!), [30 * MB, 20 * MB]);
+});
