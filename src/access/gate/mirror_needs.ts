@@ -30,20 +30,20 @@ export function mirrorNeeds(cluster: string, consumes: ConsumesTopic): NeedsByNa
     APPEND_MIRRORED: (
       { topic = "" },
       body,
-    ) => [update, ...writing(topic), ...mayNeedMore(topic, body) ? onRecordsIn(body, consumes) : []],
+    ) => [update, ...writing(topic), ...body && mayNeedMore(topic, body) ? onRecordsIn(body, consumes) : []],
     CUT_OVER_MIRROR: () => [update],
   };
 }
 
 /** The handler refuses records of another topic, and a record of an application's topic can only name an MQTT topic. */
-function mayNeedMore(topic: string, body: Uint8Array | null): boolean {
-  return body !== null && (!isUserTopic(topic) || asBuffer(body).includes(Property.INNER_MQTT_TOPIC));
+function mayNeedMore(topic: string, body: Uint8Array): boolean {
+  return !isUserTopic(topic) || asBuffer(body).includes(Property.INNER_MQTT_TOPIC);
 }
 
 /** Empty for a corrupt body, which the handler refuses. */
-function onRecordsIn(body: Uint8Array | null, consumes: ConsumesTopic): Need[] {
+function onRecordsIn(body: Uint8Array, consumes: ConsumesTopic): Need[] {
   try {
-    const needs = mapRecords(body === null ? [] : [body], (bytes, at) => {
+    const needs = mapRecords([body], (bytes, at) => {
       const { topic, properties } = requireRecord(bytes, at, false);
       const realTopic = isWaitingTopic(topic) ? new PropertyText(properties).get(Property.REAL_TOPIC) : topic;
       return onSending({ topic: realTopic ?? topic, properties }, consumes);

@@ -152,9 +152,9 @@ export function matchingMark(
   checkpoint: Checkpoint,
 ): { place: DurableMark; endOffset: number; storeTimestampMs: number } | undefined {
   const place = fitting(places, checkpoint);
-  if (place === undefined || !log.has(place.lastRecordOffset)) return undefined;
+  if (place === undefined) return undefined;
   const last = recordAt(log, place.lastRecordOffset);
-  if (last === undefined || last.physicalOffset !== place.lastRecordOffset) return undefined;
+  if (last === undefined) return undefined;
   const endOffset = last.physicalOffset + last.totalBytes;
   return { place, endOffset, storeTimestampMs: last.storeTimestampMs };
 }
