@@ -7,6 +7,7 @@ import { changeInvisibleTime } from "../../../src/broker/pop/change_invisible_ti
 import type { Cursor } from "../../../src/broker/pop/cursors/cursor.ts";
 import { CursorTable } from "../../../src/broker/pop/cursors/cursor_table.ts";
 import { type Lease, waitingLease } from "../../../src/broker/pop/cursors/lease.ts";
+import { liteQueueOf } from "../../../src/protocol/lite.ts";
 import { CURSOR_REVIVE_QUEUE, encodeReceipt, ORDER_REVIVE_QUEUE } from "../../../src/protocol/pop_receipt.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -50,15 +51,15 @@ function brokerWith(pending: Record<number, Lease>, isOrdered = false) {
     durability: {
       when: (
         _end: number,
-        _isFinal: boolean,
+        isFinal: boolean,
         settle: (outcome?: Error) => void,
-      ) => (log("stored"), settle(state.failure)),
+      ) => (log("stored"), settle(isFinal ? state.failure : undefined)),
     },
   };
   const options = {
     clock,
     pop,
-    topics: { get: (topic: string) => topic === "T" ? { readQueueNums: 1 } : undefined },
+    topics: { get: (topic: string) => topic === "deleted" ? undefined : { readQueueNums: 1 } },
     store: { minOffset: () => 10, maxOffset: () => 20, storeTimestampOf: () => state.storedMs },
   };
   const ask = (operation, request: object) =>
@@ -219,4 +220,55 @@ test("a changed checkpoint gets a pop time of its own, and precedes the ack of t
   assert.equal(await timeAfter(0, { suspend: true }), 1);
   assert.deepEqual(broker.events, ["suspended 10", "stored", "ack 10", "stored"]);
   assert.deepEqual([await timeAfter(1000), await timeAfter(1001)], [1001, 0]);
+});
+
+test("an ack or a change for a topic that is gone says so, whichever form its receipt has", async () => {
+  const broker = brokerWith({});
+  const parsed = {
+    extraInfo: {
+      startOffset: 10,
+      popTimeMs: POP_MS,
+      invisibleMs: 500,
+      reviveQueueId: CURSOR_REVIVE_QUEUE,
+      retry: "0",
+      brokerName: "b",
+    },
+  };
+  const gone = { code: ResponseCode.TOPIC_NOT_EXIST };
+  for (const more of [{}, parsed, { extraInfo: "no receipt" }]) {
+    await assert.rejects(broker.ack(10, { topic: "deleted", ...more }), gone);
+  }
+  await assert.rejects(broker.change(10, { topic: "deleted" }), gone);
+});
+
+test("an ack that counts is not late, however old its receipt is, and one that counts for nothing is", async () => {
+  const broker = brokerWith({ 10: popped() });
+  broker.clock.advance(500);
+  const lateOf = (offset: number, more = {}) =>
+    broker.batchAck([{ ...more, offsets: [offset] }], { rejectsLate: true });
+  assert.deepEqual([await lateOf(10), await lateOf(11, ORDERED)], [[], []]);
+  broker.state.isReset = true;
+  assert.deepEqual(await lateOf(12, ORDERED), [[0, 12]]);
+});
+
+test("a group without a cursor holds no message, and an ack below its offset only repeats itself", async () => {
+  const broker = brokerWith({ 12: popped() });
+  broker.pop.cursors.find = () => undefined as never;
+  await assert.rejects(broker.change(9), refusal(/has no offset/));
+  await assert.rejects(broker.change(11), refusal(/its lease has ended/));
+  await broker.ack(11, { rejectsLate: true });
+});
+
+test("an ordered ack may be repeated while its pop still holds another, and none in a lite topic is early", async () => {
+  const broker = brokerWith({ 10: popped(), 11: popped(), 12: popped() }, true);
+  for (const _ of [1, 2]) await broker.ack(11);
+  await broker.ack(12, { topic: liteQueueOf("T", "a") });
+  assert.deepEqual(broker.cursor.takeEarlyAcks().map(([offset]) => offset), [11]);
+});
+
+test("a change fails if the ack of its old checkpoint can't be written after the new one is stored", async () => {
+  const broker = brokerWith({});
+  broker.pop.storesRemotely = true;
+  broker.pop.reviveLog.appendAck = () => assert.fail("the disk is full");
+  await assert.rejects(broker.change(10, OF_CHECK_POINT), /the disk is full/);
 });

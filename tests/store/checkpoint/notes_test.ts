@@ -250,3 +250,23 @@ test("marks that can't be erased are logged once, and a retry is only for those"
   );
   assert.deepEqual([lines.length, readDurableMarks(files, "/settled"), marks.forgetCount], [1, [], 3]);
 });
+
+test("a new checkpoint outlasts a power cut, and a value that is reset is reported", async () => {
+  for (const cutPower of POWER_CUTS) {
+    const { files } = await checkpointWith({ physicMsgTimestampMs: 5, masterFlushedOffset: -1 });
+    const after = cutPower(files);
+    const lines = await logged(() =>
+      assert.equal(Checkpoint.open(after, "/checkpoint", clock).values.physicMsgTimestampMs, 5)
+    );
+    assert.match(lines.join(), /invalid masterFlushedOffset -1/);
+  }
+});
+
+test("the marks of an earlier process are erased too, and a torn one counts for nothing", async () => {
+  const files = new MemoryFiles();
+  await new DurableMarkFile(files, "/settled").write(MARK);
+  files.damage("/settled", 4096, Buffer.from('{"place":\n'));
+  assert.deepEqual(readDurableMarks(files, "/settled"), [MARK]);
+  new DurableMarkFile(files, "/settled").forget();
+  assert.deepEqual(readDurableMarks(files, "/settled"), []);
+});

@@ -422,3 +422,23 @@ test("a busy log reuses the buffers that leave its tail, but not one that was ma
   });
   assert.deepEqual([new Set(buffers).size, buffers.lastIndexOf(buffers[0])], [10, 0]);
 });
+
+test("a copy waits for the truncation after a failed write like any append, and lands at its place in a later file", () => {
+  const { log, segments } = commitLog(new MemoryFiles(), KIB);
+  log.startAt(4 * KIB);
+  const { cut } = segments;
+  segments.cut = () => assert.fail("EMFILE");
+  assert.throws(() => log.dropUnwritten(), /EMFILE/);
+  assert.throws(() => log.appendRaw(Buffer.from("ab"), 0, 2), /EMFILE/);
+  segments.cut = cut;
+  for (const text of ["ab", "cd"]) log.appendRaw(Buffer.from(text), 0, 2);
+  assert.equal(readText(log, 4 * KIB, 4), "abcd");
+});
+
+test("nothing of a deleted file is read, though it is still in memory", async () => {
+  const { log } = commitLog(new MemoryFiles(), KIB);
+  for (const _ of [1, 2]) appendBytes(log, 900);
+  log.write();
+  await log.deleteOldestFile();
+  assert.deepEqual([readText(log, 0, 10), log.readRaw(Buffer.alloc(10), 0, 0, 10)], [undefined, 0]);
+});

@@ -218,3 +218,9 @@ test("a producer's checksum stays only while the store adds none, and a message 
     assert.deepEqual(store.topics(), ["T"]);
   }
 });
+
+test("a fast path's messages get the time of their turn", async () => {
+  await using world = await open();
+  world.clock.holdUp(5);
+  assert.equal(world.store.appendEncoded(fill(blank(), "a", {})).storeTimestampMs, world.clock.nowMs());
+});

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { remoteMessages } from "../../../../src/broker/pop/apache/remote_messages.ts";
 import { REVIVE_GROUP } from "../../../../src/broker/pop/apache/revive_log.ts";
@@ -98,4 +99,16 @@ test("a message counts as gone only if the queue starts after it", async () => {
     asking({}).remote({ ...CHECK_POINT, brokerName: "broker-x" }, 5),
     /no name server knows/,
   );
+});
+
+test("an answer counts only if it is a success and has a message, and a refusal keeps its reason", async () => {
+  const refusal = { ...pulled(ResponseCode.SYSTEM_BUSY, 0, messageAt(5)), remark: "busy" };
+  for (
+    const [answer, message] of [[refusal, "busy"], [
+      pulled(ResponseCode.SUCCESS, 0),
+      "the broker has no such message",
+    ]] as const
+  ) {
+    await assert.rejects(asking({ "slave:1": answer }).remote(CHECK_POINT, 5), { message });
+  }
 });

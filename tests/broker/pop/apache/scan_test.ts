@@ -314,3 +314,34 @@ test("a message that can't be read gets a checkpoint of its own, whose end is fl
   );
   assert.deepEqual([1999, 2000].map(world.flush), [NO_OFFSET, 0]);
 });
+
+test("a checkpoint that a failed write has taken from the queue is not revived", async () => {
+  const world = newRevive();
+  world.arrive([0], 1000);
+  await world.scan();
+  world.entries.length = 0;
+  world.listeners.lost();
+  world.deliveredMs += 9000;
+  assert.equal(await world.scan(), "");
+});
+
+test("a scan at the end of its queue reads nothing, and one whose read brings nothing ends", async () => {
+  const world = newRevive();
+  let readCount = 0;
+  world.duringRead = () => readCount++;
+  await world.scan();
+  assert.equal(readCount, 0);
+  world.arrive([0]);
+  world.readLimit = 0;
+  await world.scan();
+  assert.equal(readCount, 1);
+});
+
+test("a failed revival that is not overdue keeps its time", async () => {
+  const world = newRevive();
+  world.arrive([0], 500_000);
+  world.formerMs = NOW_MS + 600_000;
+  world.duringRead = (topic) => topic === "T" && Promise.reject(new Error("EIO"));
+  await world.scan();
+  assert.deepEqual(world.rewritten.map(({ invisibleMs }) => invisibleMs), [10]);
+});

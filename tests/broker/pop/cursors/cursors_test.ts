@@ -536,3 +536,34 @@ test("a start of cursors that are open changes nothing, and a journal that count
   });
   assert.deepEqual([lines, world.openings], [[], [true]]);
 });
+
+test("a store that is shutting down lets pops wait, and copies that can't be read cost only a warning", async () => {
+  await using world = await unstarted(
+    await leftBy(({ hold, store }) => (hold([1]), store.append(draft("%RETRY%G_T", "b")))),
+  );
+  const { cursors, store } = world;
+  const placeInOrder = store.placeInOrder.bind(store);
+  store.placeInOrder = (topic, ...place) =>
+    topic === "%RETRY%G_T" ? assert.fail("EIO") : placeInOrder(topic, ...place);
+  assert.match((await logged(() => cursors.start())).join(), /G may get retries of T twice/);
+  assert.deepEqual(world.pending(), [1]);
+  const { refusalOf } = store;
+  store.refusalOf = () => ({ reason: "SHUT_DOWN", message: "closing" });
+  cursors.requireDisk();
+  store.refusalOf = refusalOf;
+});
+
+test("a journal on a bad sector is given up with a warning, and groups resume at their offsets", async () => {
+  await using world = await unstarted(await leftBy(({ hold }) => hold([1])));
+  const fault = world.files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: Infinity });
+  assert.match(
+    (await logged(() => world.cursors.start())).join(),
+    /popping groups resume at their consumer offsets/,
+  );
+  fault.remove();
+  assert.deepEqual([world.cursors.isWritable, world.pending(), world.cursors.nextOf("T", "G", 0)], [
+    true,
+    undefined,
+    1,
+  ]);
+});

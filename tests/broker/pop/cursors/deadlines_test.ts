@@ -2,12 +2,14 @@
 /** What happens when a lease ends, and what may come between that and the copy of its message. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Deadlines } from "../../../../src/broker/pop/cursors/deadlines.ts";
 import { dueMsOf, type Lease, waitingLease } from "../../../../src/broker/pop/cursors/lease.ts";
 import { QueueRefusedError, StoreRefusedError } from "../../../../src/store/types.ts";
 import { logged } from "../../../harness/logged.ts";
+import { ManualClock } from "../../../harness/manual_clock.ts";
 import { turns, until } from "../../../harness/until.ts";
 import { PopParts } from "../parts.ts";
-import { lease, QUEUE } from "./leases.ts";
+import { cursorWith, lease, QUEUE } from "./leases.ts";
 
 const RETRIES = "%RETRY%G_T";
 const DEAD_LETTERS = "%DLQ%G";
@@ -78,13 +80,17 @@ test("a cursor has one timer, which an earlier deadline replaces and a pause can
   assert.deepEqual(await world.parts.bodies(RETRIES), ["b", "a"]);
 });
 
-test("a lease of days ends on time", async () => {
-  await using world = await holding([lease({ dueMs: 3 * 86_400_000 })]);
-  world.parts.clock.holdUp(3 * 86_400_000 - 1);
-  await world.pass(0);
-  assert.deepEqual(world.pending(), [0]);
-  await world.pass(1);
-  assert.deepEqual(world.pending(), []);
+test("a lease of weeks ends on time, though no timer waits longer than an hour", () => {
+  const clock = new ManualClock();
+  const dueMs = 30 * 86_400_000 + 5;
+  const cursor = cursorWith({ 0: lease({ dueMs }) });
+  const [waitsMs, endedMs]: number[][] = [[], []];
+  const after = clock.after.bind(clock);
+  clock.after = (waitMs, callback) => (waitsMs.push(waitMs), after(waitMs, callback));
+  const onEnded = () => endedMs.push(clock.monotonicMs());
+  new Deadlines({ clock, cursors: { retriesInPlace: () => true }, onEnded } as never).watch(cursor, dueMs);
+  clock.advance(2 * dueMs);
+  assert.deepEqual([endedMs, Math.max(...waitsMs), clock.timerCount], [[dueMs], 3_600_000, 0]);
 });
 
 test("a copy names its first pop, and counts an attempt only for a delivery", async () => {
