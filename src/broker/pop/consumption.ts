@@ -153,6 +153,8 @@ export class PopConsumption {
         this.#adoptOrderFile(isTrusted);
         this.members.load();
       },
+      // An ack and the delivery that it allows share a write, a flush and a round to the slaves.
+      beforeBatch: () => this.hold.serveWoken(),
       onDeadline: (cursor, dueMs) => this.#deadlines.watch(cursor, dueMs),
     });
     const { cursors, counts } = this;

@@ -86,7 +86,7 @@ export class PopHold {
   #lastTick = 0;
   #timer: Timer | undefined;
   #isStopped = false;
-  /** Whether a run of `#serveWoken` is scheduled. */
+  /** Whether a run of `serveWoken` is scheduled. */
   #isServing = false;
   #arrivalCount = 0;
 
@@ -96,7 +96,7 @@ export class PopHold {
       this.#arrivalCount++;
       if (this.#count > 0) this.#onArrival(topic, queueId, queueOffset, tagsCode, properties);
     });
-    options.store.onWatermark(() => this.#serveWoken());
+    options.store.onWatermark(() => this.serveWoken());
   }
 
   get count(): number {
@@ -140,7 +140,7 @@ export class PopHold {
     this.#isServing = true;
     setImmediate(() => {
       this.#isServing = false;
-      this.#serveWoken();
+      this.serveWoken();
     });
   }
 
@@ -169,7 +169,7 @@ export class PopHold {
     for (const groups of [...this.#lines.get(topic)?.values() ?? []]) {
       for (const line of [...groups.values()]) this.#wakeLine(line);
     }
-    this.#serveWoken();
+    this.serveWoken();
   }
 
   /** Wakes all requests and holds no more. */
@@ -214,7 +214,8 @@ export class PopHold {
     return undefined;
   }
 
-  #serveWoken(): void {
+  /** Serves the requests that are woken, ahead of their turn. Those that they wake in turn still wait. */
+  serveWoken(): void {
     if (this.#woken.length === 0) return;
     for (const pop of this.#woken.splice(0)) pop.wake();
   }
@@ -251,7 +252,7 @@ export class PopHold {
       for (const pop of this.#deadlines.get(++this.#lastTick) ?? []) this.#expire(pop);
     }
     this.#lastTick = tick;
-    this.#serveWoken();
+    this.serveWoken();
     if (this.#count > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;

@@ -7,6 +7,9 @@ export const MAX_WAITING_PER_QUEUE = 100_000;
 /** At the broker's limits, a queue with fewer messages is still served. */
 const MIN_UNACKNOWLEDGED = 32;
 const MIN_WAITING = 256;
+/** A queue at its limit looks further in steps of this share of its waiting messages, and of at most this many. */
+const STEP_SHARE = 1 / 128;
+const MAX_STEP = 256;
 
 export interface PendingLimits {
   /** Per group and queue; Infinity for no limit. */
@@ -36,6 +39,17 @@ export function lookAheadRoom(cursor: Cursor, { maxWaitingMessages }: PendingLim
   // Each further message adds one to the group's, and takes one from the free.
   const shareRoom = Math.floor((2 * freeCount - rowTally.waitingCount) / 3);
   return Math.max(MIN_WAITING - waitingCount, Math.min(MAX_WAITING_PER_QUEUE - waitingCount, shareRoom) + 1);
+}
+
+/**
+ * How many new messages a pop by key reads next. Reads double while it finds only busy keys. The last one passes the
+ * limit a little, or each delivery would make room for one more message, and cost a read of its own.
+ * @param examinedCount what the pop has examined in vain
+ */
+export function lookAheadCount(cursor: Cursor, examinedCount: number, limits: PendingLimits): number {
+  const room = lookAheadRoom(cursor, limits);
+  const step = Math.min(MAX_STEP, Math.floor(cursor.waitingCount * STEP_SHARE));
+  return room < step ? step : Math.min(examinedCount, room);
 }
 
 export function hasLookedFarEnough(cursor: Cursor, limits: PendingLimits): boolean {

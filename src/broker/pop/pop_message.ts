@@ -61,6 +61,7 @@ export interface PopOptions extends PopTargetOptions, Omit<MemberStartOptions, "
   hold: {
     hold(pop: HeldPop): HoldOutcome;
     wakeOne(topic: string, group: string, queueId: number): void;
+    countAt(topic: string, group: string, queueId: number): number;
     readonly arrivalCount: number;
   };
   filters: Pick<ConsumerFilters, "filterOf">;
@@ -130,7 +131,7 @@ export function encodePopResult(result: PopResult): Response {
   const infos = encodePoppedQueues(result.queues);
   const fields = popResponse.encode({ popTime, invisibleTime, reviveQid, restNum, orderCountInfo, ...infos });
   return code === ResponseCode.SUCCESS
-    ? { code, remark: "FOUND", fields, body: records }
+    ? { code, remark: "FOUND", fields, body: records, onBodyCopied: result.giveBack }
     : { code, remark: "NO_MESSAGE_IN_QUEUE", fields };
 }
 
@@ -178,6 +179,10 @@ class Pop implements HeldPop {
 
   get #isLongPoll(): boolean {
     return this.#header.pollTime > 0;
+  }
+
+  get #hasOthersWaiting(): boolean {
+    return this.#options.hold.countAt(this.topic, this.group, this.queueId) > 0;
   }
 
   wake(): void {
@@ -353,7 +358,7 @@ class Pop implements HeldPop {
       const { topic, queueId, ifRoom } = queues[index];
       const isFull = popped.roomFor(query) <= 0;
       // Only rmq's own clients pop by key, and the rest count only decides whether another pop is woken.
-      if (isFull && query.order === "KEY" && popped.restCount > 0) break;
+      if (isFull && query.order === "KEY" && (popped.restCount > 0 || !this.#hasOthersWaiting)) break;
       if (isFull && ifRoom) continue;
       if (hasOnlyBusyKeys?.(queueId) && topic === query.topic) {
         popped.sawBusy = true;
@@ -429,9 +434,10 @@ function endWith(popped: Popped, error: unknown): undefined {
 /** All queues of a topic from a random start, so that none is always last. */
 function queuesOf({ topicName, readQueueNums }: TopicConfig, ifRoom: boolean): SourceQueue[] {
   const first = Math.floor(Math.random() * readQueueNums);
-  return Array.from({ length: readQueueNums }, (_, index) => ({
-    topic: topicName,
-    queueId: (first + index) % readQueueNums,
-    ifRoom,
-  }));
+  const queues: SourceQueue[] = [];
+  // `Array.from` takes several times as long.
+  for (let index = 0; index < readQueueNums; index++) {
+    queues.push({ topic: topicName, queueId: (first + index) % readQueueNums, ifRoom });
+  }
+  return queues;
 }

@@ -11,23 +11,34 @@ import { groupOfName } from "../../protocol/broadcast.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { CURSOR_REVIVE_QUEUE, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { isMediumError } from "../../store/files/files.ts";
+import { mayExpire } from "../../store/retention/expired_records.ts";
 import type { GetLimits, GetResult, ReadableQueues } from "../../store/types.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import type { Cursor, GroupQueue } from "./cursors/cursor.ts";
 import type { Cursors } from "./cursors/cursors.ts";
-import type { Leased } from "./cursors/lease.ts";
+import { type Leased, NO_KEY } from "./cursors/lease.ts";
+import { type NextInLine, nextInLine } from "./cursors/next_in_line.ts";
 import { MAX_DISTANCE, Selection } from "./cursors/selection.ts";
 import { byteCountOf, type Fetched, fetchRuns, type Run, runsOf } from "./fetch.ts";
 import type { LoneDeliveries } from "./lone_deliveries.ts";
-import { hasLookedFarEnough, holdsTooMany, lookAheadRoom, type PendingLimits } from "./pending_limits.ts";
+import { hasLookedFarEnough, holdsTooMany, lookAheadCount, type PendingLimits } from "./pending_limits.ts";
 import type { PopCounts } from "./pop_counts.ts";
 import type { Popped, PopQuery } from "./popped.ts";
 import { queueKey } from "./queue_key.ts";
 import { queueOffsetsIn } from "../queue_records.ts";
 import { withOriginalTopic } from "./record_views.ts";
 import type { Retries } from "./retries.ts";
-import { firstLease, placedRecords, recordsByOffset, type Taken, takesAll, Taking } from "./taking.ts";
+import {
+  commonKeyOf,
+  firstLease,
+  looksAhead,
+  placedRecords,
+  recordsByOffset,
+  type Taken,
+  takesAll,
+  Taking,
+} from "./taking.ts";
 
 const logger = getLogger(["rmq", "pop"]);
 
@@ -137,8 +148,11 @@ export class PopReader {
       return;
     }
     const isPlain = takesAll(query, topic) && !cursors.retriesInPlace(queue, false);
-    const selection = isPlain ? undefined : this.#select(visit, cursor);
-    const runs = this.#runsFor(visit, cursor, selection, next);
+    const inLine = this.#nextInLine(visit, cursor);
+    const selection = isPlain || inLine ? undefined : this.#select(visit, cursor);
+    const runs = inLine
+      ? [{ offset: inLine.offset, count: inLine.count, isNew: false }]
+      : this.#runsFor(visit, cursor, selection, next);
     if (runs.length === 0) {
       this.#noteLeft(visit, selection);
       return void this.#skipBusy(query, queue, popped);
@@ -170,6 +184,7 @@ export class PopReader {
       return void this.#skipUnreadable(key, from, error);
     }
     if (!(fetched instanceof Promise)) {
+      if (inLine && isIntact(fetched[0])) return this.#takeInLine(visit, cursor!, inLine, fetched[0].result);
       return isPlain
         ? this.#takeAll(visit, cursor, fetched[0])
         : this.#take(visit, cursor, selection, fetched);
@@ -185,6 +200,19 @@ export class PopReader {
         ? this.#takeAll(visit, cursor, fetched[0])
         : this.#take(visit, cursor, undefined, fetched);
     }, (error) => this.#skipUnreadable(key, from, error));
+  }
+
+  #nextInLine({ query, queue: { topic, queueId }, popped }: Visit, cursor: Cursor | undefined) {
+    const { order, attemptId, isOneKey = false } = query;
+    if (order !== "KEY" || !cursor?.isOrdered) return undefined;
+    const { clock, store } = this.#options;
+    const found = nextInLine(cursor, {
+      room: popped.roomFor(query),
+      isOneKey,
+      attemptId,
+      nowMs: clock.monotonicMs(),
+    });
+    return found && cursor.floor >= store.minOffset(topic, queueId) ? found : undefined;
   }
 
   /** @param selection undefined if the pop takes all that it reads */
@@ -203,11 +231,14 @@ export class PopReader {
     const isAtEnd = query.order === "KEY" && !!cursor?.pending.size &&
       next === this.#options.store.maxOffset(topic, queueId);
     if (!selection.wantsNew || isAtEnd) return runs;
-    // Reads double while a pop finds only busy keys.
-    const lookAheadCount = query.order === "KEY" && cursor !== undefined
-      ? Math.min(visit.messageCount, lookAheadRoom(cursor, this.#options.settings()))
+    const aheadCount = query.order === "KEY" && cursor !== undefined
+      ? lookAheadCount(
+        cursor,
+        Math.max(visit.messageCount, Math.min(cursor.busyRunCount, MAX_VISIT_MESSAGES)),
+        this.#options.settings(),
+      )
       : 0;
-    const count = Math.max(popped.roomFor(query) - selection.plan.length, lookAheadCount);
+    const count = Math.max(popped.roomFor(query) - selection.plan.length, aheadCount);
     runs.push({ offset: next, count, isNew: true });
     return runs;
   }
@@ -360,6 +391,28 @@ export class PopReader {
     }
   }
 
+  #takeInLine(visit: Visit, cursor: Cursor, { offset, count, key }: NextInLine, read: GetResult): undefined {
+    const { query, popped } = visit;
+    const { cursors, clock } = this.#options;
+    const lease = firstLease(query, clock.monotonicMs(), key);
+    const offsets: number[] = [];
+    while (offsets.length < count) offsets.push(offset + offsets.length);
+    const leases = offsets.map((one): Leased => [one, lease]);
+    cursors.lease(cursor, cursor.next, leases);
+    popped.restCount += this.#restOf(cursor);
+    popped.isComplete = query.isOneKey === true;
+    popped.reads.push(read);
+    const { records, byteCount } = read;
+    this.#deliver(visit, offset, { records, offsets, attempts: offsets.map(() => 0), byteCount, leases });
+  }
+
+  /** The messages that another pop by key might get. */
+  #restOf(cursor: Cursor): number {
+    const { topic, queueId, next, lines } = cursor;
+    const looksFurther = !hasLookedFarEnough(cursor, this.#options.settings());
+    return lines!.readyCount + (looksFurther ? this.#unread(topic, queueId, next) : 0);
+  }
+
   /** @param planned undefined if the cursor may have changed since the reads were planned */
   #take(
     visit: Visit,
@@ -370,6 +423,9 @@ export class PopReader {
     const { query, queue, popped } = visit;
     const { topic, queueId } = queue;
     const { cursors, statistics } = this.#options;
+    if (known !== undefined && this.#passBusyRun(visit, known, fetched)) {
+      return this.#unread(topic, queueId, known.next) > 0 ? this.#lookFurther(visit, fetched, 0) : undefined;
+    }
     if (fetched.every(({ result }) => result.messageCount === 0)) statistics.onGetMiss();
     const { pending, goneCount } = this.#finishGone(known, fetched);
     const selection = (goneCount === 0 ? planned : undefined) ?? this.#select(visit, known);
@@ -390,6 +446,7 @@ export class PopReader {
     const from = cursor.next;
     const next = hasAdvanced ? Math.min(fresh.result.nextBeginOffset, selection.stopOffset) : from;
     cursor.isOrdered = query.order !== "NONE";
+    if (hasAdvanced) cursor.busyRunCount = 0;
     cursors.lease(cursor, next, taken.leases);
     this.#noteLeft(visit, selection);
     const unreadCount = this.#unread(topic, queueId, next);
@@ -407,6 +464,26 @@ export class PopReader {
     popped.hasMore ||= hasMore;
     popped.restCount += unreadCount;
     return undefined;
+  }
+
+  /** Sets a read aside as a whole, if no key is free and all its messages are new and of one busy key. */
+  #passBusyRun(
+    { query, queue }: Visit,
+    cursor: Cursor,
+    [{ offset, isNew, result }]: readonly Fetched[],
+  ): boolean {
+    const { cursors, clock } = this.#options;
+    const { messageCount, nextBeginOffset } = result;
+    const isWhole = isNew && messageCount > 0 && nextBeginOffset === offset + messageCount;
+    if (!isWhole || !cursor.isOrdered || !looksAhead(query, queue.topic)) return false;
+    const lines = cursor.linesAt(clock.monotonicMs(), true);
+    if (!lines.isBusyFor(query.attemptId) || lines.ofKey(NO_KEY) !== undefined) return false;
+    const key = commonKeyOf(result);
+    const line = key === undefined ? undefined : lines.ofKey(key);
+    if (line === undefined) return false;
+    cursors.extendLine(cursor, line, nextBeginOffset);
+    cursor.busyRunCount += messageCount;
+    return true;
   }
 
   #lookFurther(visit: Visit, fetched: readonly Fetched[], goneCount: number): Promise<void> | undefined {
@@ -521,6 +598,11 @@ const UNREADABLE_PAUSE_MS = 5000;
 /** A pop that has examined this much of a queue in vain lets other requests run before it goes on. */
 const MAX_VISIT_MESSAGES = 1024;
 const MAX_VISIT_BYTES = 1 << 20;
+
+/** Whether a read has all the messages of its run and no others, and none of them has a time to live. */
+function isIntact({ offset, count, result }: Fetched): boolean {
+  return result.messageCount === count && result.nextBeginOffset === offset + count && !mayExpire(result);
+}
 
 function isOutOfRange({ status }: GetResult): boolean {
   return status === "OFFSET_TOO_SMALL" || status === "OFFSET_OVERFLOW_BADLY" ||

@@ -7,7 +7,7 @@ import { isLastAttempt } from "../../protocol/attempts.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { liteAddresseeOf, parseLiteQueue } from "../../protocol/lite.ts";
 import { Property, PropertyText } from "../../protocol/message/properties.ts";
-import { emptyFrame, type MessageRecord } from "../../protocol/message/record.ts";
+import { asBuffer, emptyFrame, type MessageRecord } from "../../protocol/message/record.ts";
 import { mapRecords, requireFrame, requireRecord } from "../../protocol/message/records.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
@@ -57,20 +57,49 @@ export function recordsByOffset(topic: string, { records }: GetResult): Map<numb
   return new Map(stored.map((bytes, index) => [offsets[index], bytes]));
 }
 
+/** The key of a read's records; undefined unless they all have the same message group. */
+export function commonKeyOf({ records }: GetResult): number | undefined {
+  let common: string | undefined;
+  for (const block of records.map(asBuffer)) {
+    for (let at = 0; at < block.length; at += block.readInt32BE(at)) {
+      const group = messageGroupAt(block, at);
+      common ??= group;
+      if (group !== common) return undefined;
+    }
+  }
+  return common === undefined ? undefined : keyOf(common);
+}
+
+function messageGroupAt(block: Buffer, at: number): string {
+  const { propertiesAt, propertiesBytes } = requireFrame(block, at, FRAME);
+  const text = block.toString("utf8", propertiesAt, propertiesAt + propertiesBytes);
+  return new PropertyText(text).get(Property.SHARDING_KEY) ?? "";
+}
+
+/** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
+function keyOf(messageGroup: string): number {
+  return NO_KEY + 1 + (crc32(messageGroup) >>> 4);
+}
+
+/** Whether a pop looks past the messages of busy keys in this topic, and needs only their keys for that. */
+export function looksAhead(query: PopQuery, topic: string): boolean {
+  return query.order === "KEY" && topic === query.topic && !isLightName(topic);
+}
+
 /** Whether the pop delivers any new message of the topic as it is. */
 export function takesAll({ order }: PopQuery, topic: string): boolean {
   return order === "NONE" && !isRetryTopic(topic) && parseLiteQueue(topic) === undefined;
 }
 
 /** The lease of a message's first delivery from its queue. @param nowMs by the monotonic clock */
-export function firstLease(query: PopQuery, nowMs: number): Lease {
+export function firstLease(query: PopQuery, nowMs: number, key = NO_KEY): Lease {
   const { popTimeMs, invisibleMs, order, attemptId, isRenewed, maxAttempts, holder } = query;
   return {
     token: popTimeMs,
     dueMs: nowMs + invisibleMs,
     attempts: 0,
     isSuspended: false,
-    key: NO_KEY,
+    key,
     attemptId: order === "NONE" ? undefined : attemptId,
     renewalMs: isRenewed ? invisibleMs : 0,
     inherited: undefined,
@@ -116,11 +145,12 @@ export class Taking {
         this.#add(offset, bytes, selection.offerPending(offer, this.#fresh));
       }
     }
-    const topic = this.#topic;
-    const looksAhead = this.#query.order === "KEY" && topic === this.#query.topic && !isLightName(topic);
+    const isLookingAhead = looksAhead(this.#query, this.#topic);
     for (const { offset, block, at } of unexamined) {
       // Most messages of a backlog only wait, for which their key is enough.
-      if (looksAhead && selection.setAsideIfBusy(offset, this.#keyAt(block, at))) continue;
+      if (isLookingAhead && selection.setAsideIfBusy(offset, this.#keyOf(messageGroupAt(block, at)))) {
+        continue;
+      }
       const bytes = block.subarray(at, at + block.readInt32BE(at));
       const record = requireRecord(bytes, 0, false);
       const properties = new PropertyText(record.properties);
@@ -131,17 +161,8 @@ export class Taking {
     return { ...this.#taken, leases: selection.leases() };
   }
 
-  #keyAt(block: Buffer, at: number): number {
-    const { propertiesAt, propertiesBytes } = requireFrame(block, at, FRAME);
-    return this.#keyOf(
-      new PropertyText(block.toString("utf8", propertiesAt, propertiesAt + propertiesBytes)),
-    );
-  }
-
-  /** Messages without a message group share one key. So do groups with the same hash, which only makes them wait. */
-  #keyOf(properties: ReadonlyMap<string, string>): number {
-    const group = properties.get(Property.SHARDING_KEY) ?? "";
-    if (group !== this.#lastKey?.group) this.#lastKey = { group, key: NO_KEY + 1 + (crc32(group) >>> 4) };
+  #keyOf(group: string): number {
+    if (group !== this.#lastKey?.group) this.#lastKey = { group, key: keyOf(group) };
     return this.#lastKey.key;
   }
 
@@ -173,7 +194,7 @@ export class Taking {
       return { offset, key: NO_KEY, earlierCount: record.reconsumeTimes, wasSilent, expiryMs: undefined };
     }
     const expiryMs = leaseExpiryOf(record, this.#options.clock);
-    const key = order === "KEY" ? this.#keyOf(properties) : NO_KEY;
+    const key = order === "KEY" ? this.#keyOf(properties.get(Property.SHARDING_KEY) ?? "") : NO_KEY;
     return { offset, key, earlierCount: 0, wasSilent: false, expiryMs };
   }
 }

@@ -28,6 +28,14 @@ export class EntryWriter {
     return this;
   }
 
+  /** Like `integer`, `count` times. @param value below 128 */
+  repeat(value: number, count: number): this {
+    this.#reserve(count);
+    this.#bytes.fill(value, this.#length, this.#length + count);
+    this.#length += count;
+    return this;
+  }
+
   text(value: string): this {
     const byteCount = Buffer.byteLength(value);
     this.integer(byteCount).#reserve(byteCount);

@@ -38,6 +38,8 @@ export interface BatchPlace {
 export interface JournalOwner {
   /** Writes the whole state to `entries`, and yields wherever other changes may come in between. */
   snapshot(): Iterable<void>;
+  /** Called at the end of a turn that has entries or waiters. What it writes joins their batch. */
+  beforeBatch?(): void;
   /** All entries so far are in the log before `endOffset`. */
   onAppended(endOffset: number): void;
   /** Entries were lost, so memory is ahead of the log. The journal is closed until `replay` or `startOver`. */
@@ -158,8 +160,12 @@ export class StateJournal {
   }
 
   readonly #endTurn = (): void => {
-    this.#isScheduled = false;
-    this.append();
+    try {
+      this.#options.owner.beforeBatch?.();
+    } finally {
+      this.#isScheduled = false;
+      this.append();
+    }
   };
 
   /** Ends the batch now. */

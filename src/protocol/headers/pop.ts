@@ -72,10 +72,8 @@ const popExtras = header({
 
 export function withPopExtras<T>(base: { decode(fields: Fields | null): T; encode(values: T): Fields }) {
   return {
-    decode: (fields: Fields | null): T & PopExtras => ({
-      ...base.decode(fields),
-      ...popExtras.decode(fields),
-    }),
+    decode: (fields: Fields | null): T & PopExtras =>
+      Object.assign(base.decode(fields) as T & object, popExtras.decode(fields)),
     encode: (values: T & PopExtras) => ({
       ...base.encode(values),
       ...popExtras.encode({

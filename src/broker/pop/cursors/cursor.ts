@@ -3,8 +3,8 @@
  * A group's progress in one queue. Every message below `next` is either pending or finished, and none from
  * `next` on has been examined.
  */
-import { dueMsOf, type Lease, type Leased, NO_TOKEN } from "./lease.ts";
-import { Lines } from "./lines.ts";
+import { dueMsOf, type Lease, type Leased, NO_TOKEN, waitingLease } from "./lease.ts";
+import { type Line, Lines } from "./lines.ts";
 
 export interface GroupQueue {
   readonly topic: string;
@@ -32,6 +32,8 @@ export class Cursor implements GroupQueue {
   isChanged = true;
   /** The time of the first snapshot after the last change, by the monotonic clock. */
   idleSinceMs = 0;
+  /** How many messages just before `next` were all of a busy key. The next read looks ahead as far. */
+  busyRunCount = 0;
   /** After replay: where in the log the journal last named `next`. */
   loggedAt = Infinity;
   /** In offset order, because offsets are only added from `next` on. */
@@ -95,6 +97,20 @@ export class Cursor implements GroupQueue {
       Number(lease.token === NO_TOKEN) - Number(before?.token === NO_TOKEN),
     );
     this.#lines?.onHeld(offset, before, lease);
+  }
+
+  /** The lease for a message that joins a line. The messages that wait in a line share one. */
+  waitingLeaseIn(line: Line): Lease {
+    const last = this.#pending.get(line.at(line.size - 1))!;
+    return last.token === NO_TOKEN && last.attempts === 0 ? last : waitingLease(last.key);
+  }
+
+  /** Lets the messages from `next` to `end` wait at the end of a line. Like `hold` for each, but cheaper. */
+  extendLine(line: Line, end: number, waiting: Lease): void {
+    for (let offset = this.next; offset < end; offset++) this.#pending.set(offset, waiting);
+    line.extend(this.next, end);
+    this.#count(end - this.next, end - this.next);
+    this.next = end;
   }
 
   finish(offset: number): void {

@@ -41,8 +41,10 @@ import {
   writeRaise,
   writeStart,
   writeState,
+  writeWaiting,
 } from "./entries.ts";
 import { restoreExpiries } from "./expiries.ts";
+import type { Line } from "./lines.ts";
 import { PendingOffsetCommits } from "./pending_offset_commits.ts";
 import { exceptionFor, isRowExcepted, type Scope, UnflushedResets } from "./moves.ts";
 
@@ -68,6 +70,8 @@ export interface CursorsOptions {
   readonly isControlled: boolean;
   /** Called when cursors can be changed. Unless `isTrusted`, another broker may have left leases of its own. */
   readonly onOpened: (isTrusted: boolean) => void;
+  /** See `JournalOwner.beforeBatch`. */
+  readonly beforeBatch?: () => void;
   /** Called when a cursor has a lease that ends at `dueMs`. */
   readonly onDeadline: (cursor: Cursor, dueMs: number) => void;
 }
@@ -99,6 +103,7 @@ export class Cursors implements OffsetMoves {
       store: options.log,
       owner: {
         snapshot: () => this.#snapshot(),
+        beforeBatch: () => options.beforeBatch?.(),
         onAppended: (endOffset) => {
           this.#moves.onAppended(endOffset);
           this.#floors.onAppended(endOffset);
@@ -265,6 +270,14 @@ export class Cursors implements OffsetMoves {
     if (leases.length === 0) return this.#noteChange(cursor);
     this.#write(cursor, (writer) => writeLeases(writer, cursor, leases, nowMs));
     this.#options.onDeadline(cursor, dueMs);
+  }
+
+  /** Like `lease`, for new messages up to `next` that all wait in one line. */
+  extendLine(cursor: Cursor, line: Line, next: number): void {
+    const from = cursor.next;
+    const lease = cursor.waitingLeaseIn(line);
+    cursor.extendLine(line, next, lease);
+    this.#write(cursor, (writer) => writeWaiting(writer, cursor, from, lease));
   }
 
   /**

@@ -44,6 +44,13 @@ export function writeLeases(writer: EntryWriter, cursor: Cursor, leases: readonl
   writeProgress(writer.integer(Kind.LEASES).integer(cursor.id), cursor, leases, nowMs);
 }
 
+/** Like `writeLeases`, for messages that share a lease, from `from` to the cursor's `next`. */
+export function writeWaiting(writer: EntryWriter, cursor: Cursor, from: number, lease: Lease): void {
+  writer.integer(Kind.LEASES).integer(cursor.id).integer(cursor.next).integer(cursor.isOrdered ? 1 : 0);
+  writeLease(writer.integer(itemOf(from, true)), lease, undefined, 0);
+  writer.repeat(itemOf(1, false), cursor.next - from - 1).integer(END_OF_LEASES);
+}
+
 export function writeFinish(writer: EntryWriter, cursor: Cursor, offset: number): void {
   writer.integer(Kind.FINISH).integer(cursor.id).integer(offset);
 }
@@ -65,12 +72,16 @@ function writeProgress(writer: EntryWriter, cursor: Cursor, leases: Iterable<Lea
   let lastOffset = 0;
   let last: Lease | undefined;
   for (const [offset, lease] of leases) {
-    writer.integer(1 + 2 * (offset - lastOffset) + (lease === last ? 0 : 1));
+    writer.integer(itemOf(offset - lastOffset, lease !== last));
     if (lease !== last) writeLease(writer, lease, last, nowMs);
     lastOffset = offset;
     last = lease;
   }
   writer.integer(END_OF_LEASES);
+}
+
+function itemOf(distance: number, hasLease: boolean): number {
+  return 1 + 2 * distance + (hasLease ? 1 : 0);
 }
 
 function writeLease(writer: EntryWriter, lease: Lease, last: Lease | undefined, nowMs: number): void {

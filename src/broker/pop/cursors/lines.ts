@@ -34,6 +34,11 @@ export class Line implements HeapNode {
     else this.#offsets.splice(this.#head + this.#indexOf(offset), 0, offset);
   }
 
+  /** Adds consecutive offsets that are above all others. */
+  extend(from: number, end: number): void {
+    for (let offset = from; offset < end; offset++) this.#offsets.push(offset);
+  }
+
   /** Costs as much as there are messages before it. */
   remove(offset: number): void {
     const index = this.#indexOf(offset);
@@ -85,6 +90,10 @@ export class Lines {
   /** No running lease ends before this time. */
   get nextDueMs(): number {
     return this.#deadlines.first?.rank ?? Infinity;
+  }
+
+  get oldestReady(): Line | undefined {
+    return this.#ready.first;
   }
 
   /** Oldest first. */

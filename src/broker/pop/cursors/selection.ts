@@ -253,16 +253,11 @@ export class Selection {
   }
 
   #setAside(offset: number, key: number): void {
-    const lease = this.#lastWaitingLeaseOf(key) ?? waitingLease(key);
+    const line = this.#lines?.ofKey(key);
+    const lease = line === undefined ? waitingLease(key) : this.#cursor!.waitingLeaseIn(line);
     this.#waitingLeases.set(key, lease);
     this.#closed.add(key);
     this.#leases.push([offset, lease]);
-  }
-
-  #lastWaitingLeaseOf(key: number): Lease | undefined {
-    const line = this.#lines?.ofKey(key);
-    const lease = line && this.#cursor!.pending.get(line.at(line.size - 1));
-    return lease?.token === NO_TOKEN && lease.attempts === 0 ? lease : undefined;
   }
 
   /** The later messages of a failed key wait without a lease, so that they count no attempt of their own. */
