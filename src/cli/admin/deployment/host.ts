@@ -226,6 +226,12 @@ export class Host {
     await this.#run([sh`rm -f ${file} ${`${file}.bak`} ${this.configPath(`${broker.name}.needs-`)}*`]);
   }
 
+  /** Call once the controllers have forgotten these members. They never accept those ids again. */
+  async deleteIdentities(brokers: readonly Server[]): Promise<void> {
+    const files = brokers.map((broker) => `${storeOf(this.site, this.name, broker)}/brokerIdentity`);
+    if (files.length > 0) await this.#run([sh`rm -f ${files}`]);
+  }
+
   /** @param names of files in the configuration directory */
   async deleteFiles(names: readonly string[]): Promise<void> {
     if (names.length > 0) await this.#run([sh`rm -f ${names.map((name) => this.configPath(name))}`]);

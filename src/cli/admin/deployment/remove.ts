@@ -22,7 +22,7 @@ import type { Survey } from "./host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "./journal.ts";
 import { retire, retirementLine } from "./retire.ts";
 import { rolloutOn } from "./rollout.ts";
-import { serversOf } from "./servers.ts";
+import { serversOf, serversOn } from "./servers.ts";
 import { contentsOf } from "./set_contents.ts";
 import type { Site } from "./site.ts";
 import { onEach } from "./ssh.ts";
@@ -77,6 +77,11 @@ export const removeCommand = adminCommand({
       for (const host of hosts) await retire(fleet, site, set ? await fleet.survey(site) : survey, host);
       replaceFile(descriptionFile(folder), after.text);
       await deployment.apply();
+      for (const host of hosts.filter((host) => survey.states.has(host))) {
+        await fleet.host(site, host).deleteIdentities(
+          serversOn(site, host).filter((one) => one.set !== undefined),
+        );
+      }
       const { catalogSet } = after.site.description;
       // After an interruption, `set` is gone from the description. A host's name is in no row.
       if (catalogSet !== undefined) {
@@ -157,4 +162,6 @@ async function removeSet(fleet: Fleet, site: Site, survey: Survey, set: BrokerSe
     const { running } = rolloutOn(fleet, site, cluster, {});
     return running.until(() => running.forgetMembers(set, set.hosts));
   });
+  // Otherwise a later set of this name could not register.
+  await onEach(members, (member) => fleet.host(site, member.host).deleteIdentities([member]));
 }

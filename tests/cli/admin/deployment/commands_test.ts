@@ -218,6 +218,10 @@ onDeployed(
         world.machine(host).stores.has("broker-b") && world.servers.forgotten.has(`${host}:10921`)
       ),
     );
+    assert.deepEqual(
+      hosts.map((host) => [...world.machine(host).storesWithoutIdentity]),
+      hosts.map(() => ["broker-b"]),
+    );
     assert.match(await world.fails("remove", "broker-a"), /broker-a is the last set/);
   },
   TWO_SETS,
@@ -228,6 +232,9 @@ onEmptyHosts("remove takes a spare member out of its set", async (world) => {
   world.folder.edit("sets.0.hosts", ["d", ...HOSTS]);
   await world.ok("deploy", ...world.executable("0.3.0"));
   await world.ok("remove", "d");
+  assert.deepEqual(["a", "d"].map((host) => [...world.machine(host).storesWithoutIdentity]), [[], [
+    "broker-a",
+  ]]);
   assert.deepEqual(world.events.slice(0, 2), ["a: elect broker-a", "d: stop broker-a"]);
   assert.deepEqual([membersOf(world, "broker-a"), readDescription(world.folder.path).sets[0].hosts], [
     HOSTS,

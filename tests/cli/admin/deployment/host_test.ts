@@ -243,6 +243,10 @@ onHost("units are asked for their state, and only installed ones are stopped or 
     "systemctl daemon-reload",
   ]);
   assert.deepEqual([root.list(UNITS), root.list(CONFIG)], [[unitOf("etcd")], ["etcd.yml"]]);
+
+  for (const name of ["brokerIdentity", "checkpoint"]) root.write(`${DATA}/broker-a/${name}`);
+  await host.deleteIdentities([broker]);
+  assert.deepEqual(root.list(`${DATA}/broker-a`), ["checkpoint"]);
 });
 
 onHost("etcd's last data is kept beside it, and other data goes only when asked for", async (root) => {

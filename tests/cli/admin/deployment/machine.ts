@@ -28,6 +28,8 @@ export class Machine {
   /** The servers that have data here. */
   readonly stores = new Set<string>();
   readonly foreignStores = new Set<string>();
+  /** The stores whose `brokerIdentity` was deleted. */
+  readonly storesWithoutIdentity = new Set<string>();
   readonly timers = new Set<string>();
 
   /** What the script of `inspect` prints. */
@@ -43,9 +45,9 @@ export class Machine {
         [...files].map(([name, text]) => `${place} ${name} ${Buffer.from(text).toString("base64")}`)
       ),
       ...[...this.running.keys()].map((name) => `active ${name}`),
-      ...brokers.flatMap((
-        name,
-      ) => [`log ${name}`, `${this.foreignStores.has(name) ? "foreign" : "identity"} ${name}`]),
+      ...brokers.map((name) => `log ${name}`),
+      ...brokers.filter((name) => !this.storesWithoutIdentity.has(name))
+        .map((name) => `${this.foreignStores.has(name) ? "foreign" : "identity"} ${name}`),
     ].join("\n");
   }
 }
@@ -172,6 +174,10 @@ export class ModelHost extends Host {
   override async removeBroker(broker: Server): Promise<void> {
     await this.removeUnits([unitNameOf(this.site, broker)]);
     this.#machine.files.config.delete(configFileOf(broker));
+  }
+
+  override async deleteIdentities(brokers: readonly Server[]): Promise<void> {
+    for (const { name } of brokers) this.#machine.storesWithoutIdentity.add(name);
   }
 
   override async deleteFiles(names: readonly string[]): Promise<void> {
