@@ -62,7 +62,15 @@ catalogTest(
 catalogTest("attributes and groups change on every set, and queues on one", async (cluster) => {
   const { a, b, c, rmq } = cluster;
   await rmq.ok("topic", "create", "orders", "--queues", "2", "--retention", "30d");
-  await rmq.ok("topic", "update", "orders", "--queues", "3", "--retention", "60d", "--broker", "broker-b");
+  const onB = (line: string) => rmq.ok(...line.split(" "), "--broker", "broker-b");
+  assert.match(await onB("topic update orders --queues 3 --retention 60d"), /attributes on to every set/);
+  assert.equal(await onB("topic update orders --queues 3"), "Changed orders on broker-b.\n");
+  assert.match(
+    await rmq.fails("topic", "update", "orders", "--retention", "1d", "--broker", "broker-b"),
+    /retention of orders on every set/,
+  );
+  await rmq.ok("group", "create", "mailer");
+  assert.match(await onB("group pause mailer"), /on broker-b. The catalog passes that on to every set/);
   assert.deepEqual(await routeOf(cluster, "orders"), ["broker-a:2", "broker-b:3"]);
   assert.deepEqual(await attributesAt(cluster, a, "orders"), await attributesAt(cluster, b, "orders"));
   // As `mqadmin updateTopic -c` does.

@@ -3,6 +3,7 @@ import type { Given } from "../../command/args.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import { counted, listed } from "../../command/text.ts";
 import { brokerNames } from "../../../admin/cluster.ts";
+import { groupReachRemark } from "../catalog_reach.ts";
 import {
   adminCommand,
   brokerOptions,
@@ -99,7 +100,8 @@ const update = adminCommand({
     if (out.isJson) {
       return await out.json({ group, brokers: changed.map(configJson), failures: cluster.failures });
     }
-    await out.line(`Changed ${group} on ${listed(brokerNames(changed))}.`);
+    const remark = await groupReachRemark(cluster, given, change);
+    await out.line(`Changed ${group} on ${listed(brokerNames(changed))}.${remark}`);
   },
 });
 

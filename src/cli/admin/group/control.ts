@@ -6,6 +6,7 @@ import { applyGroupChange, previewGroupPause } from "../../../admin/groups/group
 import { applySkip, previewSkip, type SkipPlace, skipRemark } from "../../../admin/groups/group_skip.ts";
 import { confirm } from "../../command/confirm.ts";
 import { counted, listed } from "../../command/text.ts";
+import { groupReachRemark } from "../catalog_reach.ts";
 import {
   adminCommand,
   brokerOptions,
@@ -29,7 +30,8 @@ function switchCommand(name: "pause" | "resume", summary: string, help: string, 
       const change = await previewGroupPause(cluster, group, isPaused, given);
       const brokers = brokerNames(await applyGroupChange(cluster, change));
       if (out.isJson) return await out.json({ group, isPaused, brokers, failures: cluster.failures });
-      await out.line(`${isPaused ? "Paused" : "Resumed"} ${group} on ${listed(brokers)}.`);
+      const remark = await groupReachRemark(cluster, given, change);
+      await out.line(`${isPaused ? "Paused" : "Resumed"} ${group} on ${listed(brokers)}.${remark}`);
     },
   });
 }

@@ -4,6 +4,7 @@ import type { Given } from "../../command/args.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import { counted, listed } from "../../command/text.ts";
 import { brokerNames } from "../../../admin/cluster.ts";
+import { topicReachRemark } from "../catalog_reach.ts";
 import {
   adminCommand,
   brokerOptions,
@@ -115,7 +116,7 @@ const update = adminCommand({
     if (out.isJson) {
       return await out.json({ topic, brokers: changed.map(configJson), failures: cluster.failures });
     }
-    await out.line(`Changed ${topic} on ${listed(brokerNames(changed))}.`);
+    await out.line(`Changed ${topic} on ${listed(brokerNames(changed))}.${topicReachRemark(given, change)}`);
   },
 });
 
@@ -163,10 +164,11 @@ async function confirmLosses(
   change: TopicChange,
 ): Promise<void> {
   if (change.brokers.some(mayShortenRetention)) {
+    const reach = change.brokers[0].before?.catalogId === undefined ? "" : " on every set";
     await confirm(
       surroundings,
       false,
-      `Change the retention of ${change.topic}, which may delete older messages`,
+      `Change the retention of ${change.topic}${reach}, which may delete older messages`,
     );
   }
   const atRisk = await removedFromHiddenGroups(cluster, change);
