@@ -194,6 +194,21 @@ test("calls go to the leader, and a member that keeps its status to itself is no
     );
   }));
 
+test("members whose first calls hang, as if forwarded to a frozen leader, are asked again", () =>
+  Rig.with(async (rig) => {
+    const member = () => {
+      const seen = new Set<string>();
+      return rig.pretend(({ url }, response) => {
+        if (url!.endsWith("/status") || seen.has(url!)) response.end('{"header":{}}');
+        seen.add(url!);
+      });
+    };
+    const { etcd } = rig.connect([await member(), await member()]);
+    // Each attempt has a path of its own, so no attempt profits from an earlier one.
+    let count = 0;
+    assert.ok((await patiently(() => etcd.call(`call/${count++}`, {}))).wasRepeated);
+  }));
+
 test("a server that is not etcd is named, and never taken for an empty one", () =>
   Rig.with(async (rig) => {
     const cases: [string, RegExp][] = [

@@ -9,7 +9,10 @@ import { type EtcdBody, EtcdError, Gateway, Status } from "./gateway.ts";
 
 /** Below the 3 s after which brokers give up. etcd itself takes 7 s to report a lost quorum. */
 const CALL_TIMEOUT_MS = 2500;
-/** After this long the next member is asked too. The first call goes on, since all members may be slow. */
+/**
+ * After this long the next member is asked too. The earlier calls go on, since all members may be slow. After the last
+ * member comes the first again: what a follower has forwarded to a frozen leader hangs, also once there is a new one.
+ */
 const HEDGE_MS = 400;
 /** How often every member is asked whether it runs, whether it leads, and which cluster it belongs to. */
 const SURVEY_MS = 10_000;
@@ -165,7 +168,7 @@ export class EtcdCluster {
     };
     const askNext = () => {
       hedge?.cancel();
-      if (isOver || this.#isClosed || asked === count) return;
+      if (isOver || this.#isClosed || (count === 1 && asked === 1)) return;
       const index = (first + asked++) % count;
       const call = new AbortController();
       for (const calls of [pending, this.#calls]) calls.add(call);
@@ -177,7 +180,7 @@ export class EtcdCluster {
         resolve({ body, wasRepeated: asked > 1 });
       }, (error) => {
         errors.set(this.#gateways[index], error);
-        askNext();
+        if (asked < count) askNext();
         if (pending.size === 0) fail();
       });
     };
