@@ -151,7 +151,7 @@ export class PagedLetters {
   }
 }
 
-async function* pagesOf(letters: AsyncIterable<Letter>): AsyncGenerator<Letter[]> {
+export async function* pagesOf(letters: AsyncIterable<Letter>): AsyncGenerator<Letter[]> {
   let [page, bytes] = [[] as Letter[], 0];
   for await (const letter of letters) {
     page.push(letter);

@@ -6,7 +6,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import type { Broker } from "../../../src/admin/cluster.ts";
-import { type LetterChoice, lettersOf, withPlaces } from "../../../src/admin/messages/letter_selection.ts";
+import {
+  type LetterChoice,
+  lettersOf,
+  type LetterSource,
+  pagesOf,
+  withPlaces,
+} from "../../../src/admin/messages/letter_selection.ts";
 import type { WhereaboutsList } from "../../../src/protocol/bodies/whereabouts.ts";
 import { topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
@@ -23,6 +29,7 @@ const TABLES = { topics: 1, groups: 1, topicsPerGroup: 1 };
 const [TOPIC, GROUP] = [topicAt(0), groupAt(0)];
 const LARGE_INDEX = ["maxHashSlotNum=50000", "maxIndexNum=2000000", "mappedFileSizeConsumeQueue=200000"];
 const LISTED = 10;
+const MAX_PAGE_LETTERS = 2048;
 const STEP_MS = 250;
 const MAX_STILL_MS = 3_600_000;
 const idAt = (index: number) => `ID${String(index).padStart(30, "0")}`;
@@ -54,17 +61,19 @@ async function settle(site: Site, peer: AdminPeer, name: string, isDone: (value:
 }
 
 /** A broker with `size` dead letters, and then `LISTED` that are a second younger. */
-async function withLetters(site: Site, size: number) {
+async function withLetters(site: Site, size: number): Promise<LetterSource> {
   const broker = (await site.startBroker(TABLES, LARGE_INDEX))() as Broker;
   const topic = `%DLQ%${GROUP}`;
   await putTopic(broker, topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }));
   await sendMany(broker, size, (index) => ({ topic, properties: { UNIQ_KEY: idAt(index) } }));
   site.clock.advance(1000);
   await sendMany(broker, LISTED, (index) => ({ topic, properties: { UNIQ_KEY: idAt(size + index) } }));
-  return async (choice: LetterChoice) => {
-    const [source] = await withPlaces([{ broker, queueCount: 1 }], choice);
-    return (await Array.fromAsync(lettersOf(source, choice))).map(({ message }) => message.messageId);
-  };
+  return { broker, queueCount: 1 };
+}
+
+async function selectedIds(queue: LetterSource, choice: LetterChoice): Promise<string[]> {
+  const [source] = await withPlaces([queue], choice);
+  return await Array.fromAsync(lettersOf(source, choice), ({ message }) => message.messageId);
 }
 
 export const SEARCH_JOBS: readonly Job[] = [
@@ -110,7 +119,8 @@ export const SEARCH_JOBS: readonly Job[] = [
     size: 100_000,
     shortSize: 1000,
     async prepare(site, size) {
-      const select = await withLetters(site, size);
+      const queue = await withLetters(site, size);
+      const select = (choice: LetterChoice) => selectedIds(queue, choice);
       const fromMs = site.clock.nowMs();
       // The first search for an id that the index lacks reads every letter.
       await select({ group: GROUP, ids: ["unknown"] });
@@ -119,6 +129,23 @@ export const SEARCH_JOBS: readonly Job[] = [
         assert.deepEqual(await select({ group: GROUP, ids: [idAt(size - 1)] }), [idAt(size - 1)]);
         assert.equal((await select({ group: GROUP, fromMs })).length, LISTED);
         return 1;
+      };
+    },
+  },
+  {
+    name: "all-letters",
+    operation: "read a dead letter for `dlq resend --all`, a bounded page at a time",
+    unit: "dead letters",
+    size: 100_000,
+    shortSize: 1000,
+    async prepare(site, size) {
+      const queue = await withLetters(site, size);
+      return async () => {
+        const pages = pagesOf(lettersOf(queue, { group: GROUP }));
+        const lengths = await Array.fromAsync(pages, ({ length }) => length);
+        assert.ok(Math.max(...lengths) <= MAX_PAGE_LETTERS, `pages of ${lengths}`);
+        assert.equal(lengths.reduce((sum, length) => sum + length), size + LISTED);
+        return size + LISTED;
       };
     },
   },
