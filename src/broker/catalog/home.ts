@@ -7,6 +7,7 @@ import { getLogger } from "@logtape/logtape";
 import { NO_CHANGE, type Users } from "../../access/users/users.ts";
 import { atMost } from "../../base/loop/at_most.ts";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
+import { alignedDelayMs } from "../../base/loop/periodic_tasks.ts";
 import {
   advanced,
   type History,
@@ -121,7 +122,7 @@ export class Home {
     if (isKnown()) {
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#held.add(resolve);
-      await atMost(clock, HOLD_MS, promise);
+      await atMost(clock, alignedDelayMs(clock, HOLD_MS), promise);
       this.#held.delete(resolve);
     }
     this.#requireServing();

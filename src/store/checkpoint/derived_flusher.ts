@@ -188,7 +188,8 @@ export class DerivedFlusher {
       if (queue.entries.lacksFile && !this.#isClosing) lacking.push(queue);
       else this.#write(queue, failures);
     }, (sliceMs) => this.#pauseFor(pauseMsAfter(sliceMs)));
-    await Promise.all(Array.from({ length: PARALLEL_FILES }, () => this.#makeFiles(lacking, failures)));
+    const length = Math.min(PARALLEL_FILES, lacking.length);
+    await Promise.all(Array.from({ length }, () => this.#makeFiles(lacking, failures)));
     this.#failedRounds = failures.length === 0 ? 0 : this.#failedRounds + 1;
     this.#isFull = failures.some(isSpaceError);
     if (failures.length > 0) throw failures[0];

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { RowWatchers } from "../../../../src/broker/offsets/changed_rows.ts";
 import { Watermark } from "../../../../src/broker/replication/controlled/confirmation.ts";
 import { SetRole } from "../../../../src/broker/replication/controlled/set_role.ts";
 import { TableCopy } from "../../../../src/broker/replication/controlled/table_copy.ts";
@@ -49,6 +50,7 @@ function opened(t: TestContext, given: Given = {}) {
   const inSync = {
     tableVersion: 0,
     changeTables: () => ++inSync.tableVersion,
+    onTablesCopied() {},
     confirmation: { tables: new Watermark(0), log: new Watermark(100), isOver: false },
     stream: { followers: new Map() },
   };
@@ -93,7 +95,7 @@ function opened(t: TestContext, given: Given = {}) {
       body: encodeJson({ brokerAddrTable: { a: { brokerName: "a", brokerAddrs: registered } } }),
     };
   };
-  const setRole = new SetRole(member as never, role as never, settings as never, {
+  const parts = {
     clock,
     settings: () => ({
       storeDirectory,
@@ -116,7 +118,10 @@ function opened(t: TestContext, given: Given = {}) {
       all: () => [{ topic: "T", queueId: 0, offset: 0 }],
       query: () => 0,
       rewindQueue: note("rewind"),
+      watchers: new RowWatchers(),
     },
+    groups: {},
+    modes: {},
     delay: { progress: () => [] },
     timers: { firstPendingOffset: () => 0 },
     locks: { changeCount: 0, held: () => [], adopt: (locks: string[]) => events.push(`inherit ${locks}`) },
@@ -127,7 +132,8 @@ function opened(t: TestContext, given: Given = {}) {
     nameServers: () => ["names:1"],
     address: () => "own:1",
     haAddress: "own:2",
-  } as never);
+  };
+  const setRole = new SetRole(member as never, role as never, settings as never, parts as never);
   t.after(() => setRole.stop().finally(() => rmSync(storeDirectory, { recursive: true })));
 
   const own = ({ fields }: { fields: Record<string, string> | null }) => {
@@ -146,7 +152,8 @@ function opened(t: TestContext, given: Given = {}) {
     );
     return [epoch, role, confirmedOffset];
   };
-  return { setRole, member, inSync, hooks, clock, registered, ask, standing, taken: () => events.splice(0) };
+  const taken = () => events.splice(0);
+  return { setRole, member, inSync, settings, parts, hooks, clock, registered, ask, standing, taken };
 }
 
 const jsonOf = (body: Uint8Array | undefined) => JSON.parse(new TextDecoder().decode(body));
@@ -269,6 +276,32 @@ test("a master announces a changed topic soon and a deletion at once, and a slav
   const slave = opened(t, { following: FOLLOWING });
   slave.hooks.restart({ topic: "T", queueId: 0, lastPhysicalEnd: 5 });
   assert.deepEqual(slave.taken(), ["rewind"]);
+});
+
+test("every change that a master does not announce ends its quiet", async (t) => {
+  const { clock, ask, settings, parts: { topics, groups, offsets, modes } } = opened(t);
+  const isQuiet = async () => {
+    const { fields } = await ask(EXCHANGE_BROKER_HA_INFO, {
+      memberId: "2",
+      tablesEpoch: "0",
+      tablesVersion: "0",
+    });
+    return fields!.isQuiet === "true";
+  };
+  const changes = [
+    () => Object.assign(topics, { dataVersion: {} }),
+    () => Object.assign(groups, { dataVersion: {} }),
+    () => Object.assign(offsets, { dataVersion: {} }),
+    () => Object.assign(offsets, { mark: new Set() }),
+    () => offsets.watchers.note("G", "T", 1),
+    () => Object.assign(modes, { value: {} }),
+    () => settings.changeCount++,
+  ];
+  await isQuiet();
+  for (const change of changes) {
+    clock.advance(30_000);
+    assert.deepEqual([await isQuiet(), (change(), await isQuiet())], [true, false], String(change));
+  }
 });
 
 test("a second after its start, a role registers again, and the sole master calls the slaves that it lacks", async (t) => {
