@@ -28,6 +28,7 @@ type Shape = Record<string, FieldType<unknown>>;
 type ValuesOf<S extends Shape> = { [K in keyof S]: S[K] extends FieldType<infer T> ? T : never };
 
 export interface Header<S extends Shape> {
+  readonly shape: S;
   /** @throws MalformedError naming the field that is missing or can't be read */
   decode(fields: Fields | null): ValuesOf<S>;
   encode(values: ValuesOf<S>): Fields;
@@ -38,6 +39,7 @@ export type HeaderOf<H> = H extends Header<infer S> ? ValuesOf<S> : never;
 export function header<S extends Shape>(shape: S): Header<S> {
   const entries = Object.entries(shape);
   return {
+    shape,
     decode(fields) {
       const values: Record<string, unknown> = {};
       for (const [name, type] of entries) values[name] = type.read(fields?.[name], name);

@@ -2,36 +2,20 @@
 /** Reads the JSON header of a stock client's pull from the received bytes, for the fast path and its guard. */
 import { Buffer } from "node:buffer";
 import { isText } from "../base/text/ascii.ts";
-import type { PullRequest } from "../protocol/headers/pull.ts";
+import { int, long } from "../protocol/header.ts";
+import { type PullRequest, pullRequest } from "../protocol/headers/pull.ts";
 import { KnownNames } from "../protocol/known_names.ts";
 import type { ValueRange } from "./header_pattern.ts";
 import { JsonHeaderScan } from "./json_header_scan.ts";
 
-/** In the order in which their values are signed. Any other field may change the meaning of a pull. */
-const NAMES = [
-  "AccessKey",
-  "ReqT",
-  "SecurityToken",
-  "Signature",
-  "bname",
-  "commitOffset",
-  "consumerGroup",
-  "expressionType",
-  "maxMsgBytes",
-  "maxMsgNums",
-  "queueId",
-  "queueOffset",
-  "requestSource",
-  "subVersion",
-  "subscription",
-  "suspendTimeoutMillis",
-  "sysFlag",
-  "topic",
-] as const;
-const Field = Object.fromEntries(NAMES.map((name, field) => [name, field])) as Record<
-  typeof NAMES[number],
-  number
->;
+/** Fields that stock clients add, and that the broker does not read. Any other may change the meaning of a pull. */
+const UNREAD_NAMES = ["ReqT", "SecurityToken", "bname", "maxMsgBytes", "requestSource"];
+/** In the order in which their values are signed. */
+const NAMES = ["AccessKey", "Signature", ...UNREAD_NAMES, ...Object.keys(pullRequest.shape)].sort();
+const ACCESS_KEY = NAMES.indexOf("AccessKey");
+const SIGNATURE = NAMES.indexOf("Signature");
+const QUERY_FIELDS = Object.entries(pullRequest.shape)
+  .map(([name, type]) => ({ name, type, field: NAMES.indexOf(name) }));
 const NAME_BYTES = NAMES.map((name) => Buffer.from(name));
 /** The fields by the length of their names. */
 const FIELDS_OF_LENGTH = Array.from(
@@ -71,32 +55,35 @@ export class PullScan {
     if (!scan.read(bytes, headerStart, headerEnd)) return false;
     if (scan.code !== code || scan.flag !== 0 || scan.hasOtherFields) return false;
     this.#headerStart = headerStart;
-    this.#isPlain = scan.has(Field.consumerGroup) && scan.has(Field.topic);
-    this.username = this.#text(Field.AccessKey);
-    this.query = {
-      consumerGroup: this.#text(Field.consumerGroup) ?? "",
-      topic: this.#text(Field.topic) ?? "",
-      queueId: this.#natural(Field.queueId, INT_MAX),
-      queueOffset: this.#natural(Field.queueOffset),
-      maxMsgNums: this.#natural(Field.maxMsgNums, INT_MAX),
-      sysFlag: this.#natural(Field.sysFlag, INT_MAX),
-      commitOffset: this.#natural(Field.commitOffset),
-      suspendTimeoutMillis: this.#natural(Field.suspendTimeoutMillis),
-      subscription: this.#text(Field.subscription),
-      subVersion: this.#natural(Field.subVersion),
-      expressionType: this.#text(Field.expressionType),
-    };
+    this.#isPlain = true;
+    this.username = this.#text(ACCESS_KEY);
+    try {
+      this.query = this.#query();
+    } catch {
+      return false; // The ordinary path names the field.
+    }
     return this.#isPlain;
+  }
+
+  /** @throws MalformedError */
+  #query(): PullRequest {
+    const query: Record<string, unknown> = {};
+    for (const { name, type, field } of QUERY_FIELDS) {
+      if (type === int) query[name] = this.#natural(field, INT_MAX);
+      else if (type === long) query[name] = this.#natural(field, Number.MAX_SAFE_INTEGER);
+      else query[name] = type.read(this.#text(field), name);
+    }
+    return query as PullRequest;
   }
 
   /** Where the signature and the signed values are. Undefined without a signature. */
   signedLayout(): { values: ValueRange[]; signature: ValueRange } | undefined {
-    if (!this.#scan.has(Field.Signature)) return undefined;
+    if (!this.#scan.has(SIGNATURE)) return undefined;
     const values: ValueRange[] = [];
     for (let field = 0; field < NAMES.length; field++) {
-      if (field !== Field.Signature && this.#scan.has(field)) values.push(this.#rangeOf(field));
+      if (field !== SIGNATURE && this.#scan.has(field)) values.push(this.#rangeOf(field));
     }
-    return { values, signature: this.#rangeOf(Field.Signature) };
+    return { values, signature: this.#rangeOf(SIGNATURE) };
   }
 
   #rangeOf(field: number): ValueRange {
@@ -104,7 +91,7 @@ export class PullScan {
     return { start: scan.start(field) - this.#headerStart, end: scan.end(field) - this.#headerStart };
   }
 
-  #natural(field: number, max = Number.MAX_SAFE_INTEGER): number {
+  #natural(field: number, max: number): number {
     const value = this.#scan.natural(field);
     if (value < 0 || value > max) this.#isPlain = false;
     return value;

@@ -3,11 +3,11 @@
  * Admits pulls to the fast path. Every signature is verified; only a connection's rights to a topic and a group are
  * remembered. A pull that is not admitted here takes the ordinary path, which gives the reason.
  */
-import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import type { FastPeer, FastRequest } from "../../remoting/fast_path.ts";
 import type { PullScan } from "../../remoting/pull_scan.ts";
 import type { AccessControl } from "../control.ts";
-import { FrameVerifier } from "./frame_verifier.ts";
+import { FastRights } from "./fast_rights.ts";
+import type { FrameVerifier } from "./frame_verifier.ts";
 import type { NeedsTable } from "./needs.ts";
 
 /** Per connection. */
@@ -24,17 +24,20 @@ interface Permit {
 
 export class SignedPulls {
   readonly #control: AccessControl;
+  readonly #rights: FastRights;
   readonly #needs: NeedsTable;
   /** By connection and topic. */
   #permits = new WeakMap<FastPeer, Map<string, Permit>>();
 
   constructor(control: AccessControl, needs: NeedsTable) {
     this.#control = control;
+    this.#rights = new FastRights(control);
     this.#needs = needs;
   }
 
   clear(): void {
     this.#permits = new WeakMap();
+    this.#rights.clear();
   }
 
   admits(request: FastRequest, pull: PullScan): boolean {
@@ -45,26 +48,23 @@ export class SignedPulls {
     if (
       permit?.code !== request.code || permit.username !== username ||
       permit.consumerGroup !== consumerGroup || permit.sysFlag !== sysFlag
-    ) permit = this.#authorize(request, username, pull);
+    ) permit = this.#newPermit(request, username, pull);
     request.user = username;
     return permit !== undefined && permit.verifier.verifies(request, layout);
   }
 
-  #authorize({ code, peer }: FastRequest, username: string, { query }: PullScan): Permit | undefined {
+  #newPermit(request: FastRequest, username: string, { query }: PullScan): Permit | undefined {
+    const { code, peer } = request;
     const { topic, consumerGroup, sysFlag } = query;
-    // The first request of a connection takes the ordinary path, which limits guessing.
-    const secret = this.#control.provenSecret(peer.remote, username);
-    // The rights to a copy depend on its properties.
-    if (secret === undefined || isCopyTopic(topic)) return undefined;
-    const caller = { username, source: peer.remote, request: String(code) };
     const needs = this.#needs.get(code)?.({ topic, consumerGroup, sysFlag: String(sysFlag) }, null);
-    if (!needs?.every((need) => this.#control.wouldAllow(caller, need))) return undefined;
+    const verifier = needs && this.#rights.authorize(request, username, topic, needs);
+    if (verifier === undefined) return undefined;
     let permits = this.#permits.get(peer);
     if (permits === undefined || permits.size >= MAX_TOPICS) {
       permits = new Map();
       this.#permits.set(peer, permits);
     }
-    const permit = { code, username, consumerGroup, sysFlag, verifier: new FrameVerifier(secret) };
+    const permit = { code, username, consumerGroup, sysFlag, verifier };
     permits.set(topic, permit);
     return permit;
   }

@@ -6,7 +6,6 @@
 import { naturalIn } from "../../base/text/ascii.ts";
 import { isWorthATry } from "../../base/loop/backoff.ts";
 import { KnownNames } from "../../protocol/known_names.ts";
-import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { type FastPeer, type FastRequest, scanHeader } from "../../remoting/fast_path.ts";
 import { HeaderPattern, type ValueRange } from "../../remoting/header_pattern.ts";
@@ -14,7 +13,8 @@ import { type JsonHeaderScan, LongField } from "../../remoting/json_header_scan.
 import { slotOf, SLOTS } from "../../remoting/send_slot.ts";
 import { onTopic } from "../access.ts";
 import type { AccessControl } from "../control.ts";
-import { FrameVerifier, type SignedLayout } from "./frame_verifier.ts";
+import { FastRights } from "./fast_rights.ts";
+import type { FrameVerifier, SignedLayout } from "./frame_verifier.ts";
 
 const letter = (name: string) => name.charCodeAt(0) - "a".charCodeAt(0);
 const TOPIC = letter("b");
@@ -45,21 +45,19 @@ interface CachedHeader {
 }
 
 export class SignedSends {
-  readonly #control: AccessControl;
+  readonly #rights: FastRights;
   readonly #names = new KnownNames(MAX_NAMES);
   readonly #cache: (CachedHeader | undefined)[] = new Array(SLOTS).fill(undefined);
   /** Misses since the last hit, per slot. */
   readonly #missCounts = new Uint32Array(SLOTS);
-  /** One verifier for each secret. */
-  readonly #verifiers = new Map<string, FrameVerifier>();
 
   constructor(control: AccessControl) {
-    this.#control = control;
+    this.#rights = new FastRights(control);
   }
 
   clear(): void {
     this.#cache.fill(undefined);
-    this.#verifiers.clear();
+    this.#rights.clear();
   }
 
   admits(request: FastRequest): boolean {
@@ -90,22 +88,15 @@ export class SignedSends {
     return true;
   }
 
-  /** The verifier of the header's user, if the user may send to the topic over this connection. */
-  #authorize({ code, peer }: FastRequest, { username, topic }: SignedHeader): FrameVerifier | undefined {
-    // The first request of a connection takes the ordinary path, which limits guessing.
-    const secret = this.#control.provenSecret(peer.remote, username);
-    const caller = { username, source: peer.remote, request: String(code) };
-    if (secret === undefined || !this.#control.wouldAllow(caller, onTopic(topic, "Pub"))) return undefined;
-    if (!this.#verifiers.has(secret)) this.#verifiers.set(secret, new FrameVerifier(secret));
-    return this.#verifiers.get(secret);
+  #authorize(request: FastRequest, { username, topic }: SignedHeader): FrameVerifier | undefined {
+    return this.#rights.authorize(request, username, topic, [onTopic(topic, "Pub")]);
   }
 
   #read(scan: JsonHeaderScan, headerStart: number): SignedHeader | undefined {
     if (scan.hasOtherFields || !VARYING.every((field) => scan.has(field))) return undefined;
     const username = this.#text(scan, LongField.ACCESS_KEY);
     const topic = this.#text(scan, TOPIC);
-    // The rights for a copy depend on its properties.
-    if (username === undefined || topic === undefined || isCopyTopic(topic)) return undefined;
+    if (username === undefined || topic === undefined) return undefined;
     const values = SIGNING_ORDER.filter((field) => scan.has(field)).map((field) => {
       const { start, end } = rangeOf(scan, field, headerStart);
       return { start, end, isFixed: !VARYING.includes(field) };
