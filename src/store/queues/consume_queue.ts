@@ -95,8 +95,8 @@ export class ConsumeQueue {
   }
 
   /** See `QueueEntries.read`. */
-  read(queueOffset: number, count: number): Buffer {
-    return this.entries.read(queueOffset, count);
+  read(queueOffset: number, count: number, reused?: Buffer): Buffer {
+    return this.entries.read(queueOffset, count, reused);
   }
 
   /** The entry at `queueOffset`; undefined outside the queue, for a filler, or where the file doesn't have it. */

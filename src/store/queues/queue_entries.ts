@@ -123,8 +123,11 @@ export class QueueEntries {
     }
   }
 
-  /** Reads up to `count` complete entries from one file and the buffer after it. */
-  read(index: number, count: number): Buffer {
+  /**
+   * Reads up to `count` complete entries from one file and the buffer after it.
+   * @param reused holds the result if it is long enough
+   */
+  read(index: number, count: number, reused?: Buffer): Buffer {
     const end = Math.min(index + count, this.#end);
     if (index < 0 || index >= end) return Buffer.alloc(0);
     const entryBytes = this.#entryBytes;
@@ -132,7 +135,8 @@ export class QueueEntries {
     const written = Math.max(0, Math.min(end, this.#writtenEnd) - index) * entryBytes;
     const inFile = written === 0 ? 0 : Math.min(written, this.#segments.bytesToFileEnd(offset));
     const inMemory = inFile < written ? 0 : (end - index) * entryBytes - written;
-    const bytes = Buffer.allocUnsafe(inFile + inMemory);
+    const length = inFile + inMemory;
+    const bytes = reused && reused.length >= length ? reused.subarray(0, length) : Buffer.allocUnsafe(length);
     if (inFile > 0) {
       const got = this.#segments.read(bytes.subarray(0, inFile), offset);
       if (got < inFile) return bytes.subarray(0, got - got % entryBytes);

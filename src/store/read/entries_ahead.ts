@@ -5,7 +5,9 @@ import { ChurnMap } from "../../base/collections/churn_map.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
 
 export const AHEAD_ENTRIES = 800;
-/** Queues whose entries are kept: 1 MB at most. */
+/** A consumer that takes many entries at once still gets this many reads from one file read. */
+const AHEAD_READS = 4;
+/** Queues whose entries are kept: 1 MB, or 4 MB with the largest reads. */
 const MAX_QUEUES = 64;
 
 interface Stretch {
@@ -19,7 +21,7 @@ export class EntriesAhead {
   /** Oldest first. */
   readonly #kept = new ChurnMap<ConsumeQueue, Stretch>();
 
-  /** Like `ConsumeQueue.read`. The result must not be modified. */
+  /** Like `ConsumeQueue.read`. The result must not be modified, and is valid until the next call. */
   read(queue: ConsumeQueue, queueOffset: number, count: number): Buffer {
     const kept = this.#kept.get(queue);
     // An entry never changes, unless its queue was cut before it.
@@ -28,16 +30,15 @@ export class EntriesAhead {
       const to = from + count * ENTRY_BYTES;
       if (from >= 0 && to <= kept.bytes.length) return kept.bytes.subarray(from, to);
     }
-    const hasMore = count < AHEAD_ENTRIES && queueOffset + count < queue.maxOffset;
-    if (!hasMore) return queue.read(queueOffset, count);
+    if (queueOffset + count >= queue.maxOffset) return queue.read(queueOffset, count);
+    this.#kept.delete(queue);
     let bytes: Buffer;
     try {
-      bytes = queue.read(queueOffset, AHEAD_ENTRIES);
+      bytes = queue.read(queueOffset, Math.max(AHEAD_ENTRIES, count * AHEAD_READS), kept?.bytes);
     } catch {
       // The unreadable part may lie beyond the requested entries.
       return queue.read(queueOffset, count);
     }
-    this.#kept.delete(queue);
     this.#kept.set(queue, { queueOffset, bytes, cutCount: queue.entries.cutCount });
     if (this.#kept.size > MAX_QUEUES) this.#kept.delete(this.#kept.keys().next().value!);
     return bytes.subarray(0, count * ENTRY_BYTES);

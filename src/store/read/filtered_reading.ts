@@ -3,13 +3,14 @@ import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, frameRecord } from "../../protocol/message/record.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { GetResult, PropertyFilter } from "../types.ts";
-import { GatheringRead, nothing, type PickedMessage, type ReadingParts } from "./gathering_read.ts";
+import { GatheringRead, nothing, type ReadingParts } from "./gathering_read.ts";
+import { PickedMessages } from "./picked_messages.ts";
 
 export interface FilteredReadingOptions {
   parts: ReadingParts;
   queue: AnyQueue;
   /** In the order of the queue; at least one. */
-  candidates: readonly PickedMessage[];
+  candidates: PickedMessages;
   /** Where the next read begins when all candidates were examined. */
   nextBeginOffset: number;
   filter: PropertyFilter;
@@ -67,29 +68,29 @@ export class FilteredReading {
     return this.#result();
   }
 
-  #nextChunk(): readonly PickedMessage[] {
+  #nextChunk(): PickedMessages {
     const { candidates } = this.#options;
     let end = this.#done;
-    for (let bytes = 0; end < candidates.length && end - this.#done < CHUNK_COUNT; end++) {
-      bytes += candidates[end].size;
+    for (let bytes = 0; end < candidates.count && end - this.#done < CHUNK_COUNT; end++) {
+      bytes += candidates.sizeAt(end);
       if (bytes > CHUNK_BYTES && end > this.#done) break;
     }
-    return candidates.slice(this.#done, end);
+    return new PickedMessages().assign(candidates, this.#done, end);
   }
 
-  #reading(chunk: readonly PickedMessage[]): GatheringRead {
+  #reading(chunk: PickedMessages): GatheringRead {
     const { parts, queue } = this.#options;
     return new GatheringRead(parts, queue, chunk, this.#offsetAfter(chunk));
   }
 
-  #offsetAfter(chunk: readonly PickedMessage[]): number {
-    const next = this.#done + chunk.length;
+  #offsetAfter(chunk: PickedMessages): number {
+    const next = this.#done + chunk.count;
     const { candidates, nextBeginOffset } = this.#options;
-    return next < candidates.length ? candidates[next].queueOffset : nextBeginOffset;
+    return next < candidates.count ? candidates.queueOffsetAt(next) : nextBeginOffset;
   }
 
   /** @returns whether candidates and time remain */
-  #keep(chunk: readonly PickedMessage[], read: GetResult, startMs: number): boolean {
+  #keep(chunk: PickedMessages, read: GetResult, startMs: number): boolean {
     const { filter, isFull, clock, candidates } = this.#options;
     let index = 0;
     for (const bytes of read.records) {
@@ -99,10 +100,10 @@ export class FilteredReading {
         if (typeof frame === "string") break;
         this.#sawRecord = true;
         const { physicalOffset, propertiesAt, propertiesBytes, totalBytes } = frame;
-        while (index < chunk.length && chunk[index].physicalOffset !== physicalOffset) index++;
+        while (index < chunk.count && chunk.physicalOffsetAt(index) !== physicalOffset) index++;
         if (filter.matchesBytes(records, propertiesAt, propertiesAt + propertiesBytes)) {
           if (isFull(this.#count, this.#bytes, totalBytes, physicalOffset)) {
-            this.#nextBeginOffset = chunk[index].queueOffset;
+            this.#nextBeginOffset = chunk.queueOffsetAt(index);
             return false;
           }
           this.#records.push(records.subarray(at, at + totalBytes));
@@ -113,15 +114,15 @@ export class FilteredReading {
       }
     }
     const isCut = read.nextBeginOffset !== this.#offsetAfter(chunk);
-    this.#done += chunk.length;
+    this.#done += chunk.count;
     this.#nextBeginOffset = read.nextBeginOffset;
-    return !isCut && this.#done < candidates.length && clock.monotonicMs() - startMs < MAX_MS;
+    return !isCut && this.#done < candidates.count && clock.monotonicMs() - startMs < MAX_MS;
   }
 
   /** Keeps the messages found so far; the next read starts at this chunk. */
-  #stoppedBy(error: unknown, chunk: readonly PickedMessage[]): false {
+  #stoppedBy(error: unknown, chunk: PickedMessages): false {
     if (this.#done === 0) throw error;
-    this.#nextBeginOffset = chunk[0].queueOffset;
+    this.#nextBeginOffset = chunk.queueOffsetAt(0);
     return false;
   }
 

@@ -8,6 +8,7 @@ import type { GetResult, GetStatus } from "../types.ts";
 import type { CachedReads } from "./cached_reads.ts";
 import type { DamageReport } from "./damage_report.ts";
 import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
+import { PickedMessages } from "./picked_messages.ts";
 import type { ReadBuffers } from "./read_buffers.ts";
 
 /** Reading a block costs as much as this many single reads. */
@@ -19,13 +20,6 @@ const DIRECT_ASYNC_BYTES = 64 << 10;
 /** Smaller responses are copied into each connection's output anyway. */
 const MAX_UNSHARED_BYTES = 32 << 10;
 const NO_BYTES = Buffer.alloc(0);
-
-/** A message that is going to be read. */
-export interface PickedMessage {
-  queueOffset: number;
-  physicalOffset: number;
-  size: number;
-}
 
 /** What all readings of a store share. */
 export interface ReadingParts {
@@ -44,7 +38,7 @@ export class GatheringRead {
   /** Messages lie so close together that whole blocks are read. */
   #isDense: boolean;
   #queue: AnyQueue;
-  #picked: readonly PickedMessage[];
+  #picked: PickedMessages;
   #nextBeginOffset: number;
   #target: Buffer = NO_BYTES;
   #filled = 0;
@@ -56,7 +50,7 @@ export class GatheringRead {
   constructor(
     parts: ReadingParts,
     queue: AnyQueue,
-    picked: readonly PickedMessage[],
+    picked: PickedMessages,
     nextBeginOffset: number,
   ) {
     this.#parts = parts;
@@ -72,18 +66,18 @@ export class GatheringRead {
     const { shared } = this.#parts;
     const records = shared.find(this.#picked);
     if (records !== undefined) {
-      this.#count = this.#picked.length;
+      this.#count = this.#picked.count;
       return this.#found(records);
     }
     const result = this.#read();
-    if (result.messageCount === this.#picked.length) shared.remember(this.#picked, result.records[0]);
+    if (result.messageCount === this.#picked.count) shared.remember(this.#picked, result.records[0]);
     return result;
   }
 
   #read(): GetResult {
     this.#makeRoom();
-    for (let index = 0; index < this.#picked.length;) {
-      const { physicalOffset } = this.#picked[index];
+    for (let index = 0; index < this.#picked.count;) {
+      const physicalOffset = this.#picked.physicalOffsetAt(index);
       const isInTail = this.#log.isInTail(physicalOffset);
       this.#beginRun(index, isInTail);
       let isThere: boolean;
@@ -112,8 +106,8 @@ export class GatheringRead {
   }
 
   #continueAt(from: number): GetResult | Promise<GetResult> {
-    for (let index = from; index < this.#picked.length; index += this.#runCount) {
-      const { physicalOffset } = this.#picked[index];
+    for (let index = from; index < this.#picked.count; index += this.#runCount) {
+      const physicalOffset = this.#picked.physicalOffsetAt(index);
       const isInTail = this.#log.isInTail(physicalOffset);
       this.#beginRun(index, isInTail);
       let copied: boolean | Promise<boolean>;
@@ -137,7 +131,7 @@ export class GatheringRead {
     } catch (error) {
       if (!this.#mayReadAlone(error)) return this.#stoppedAt(index, error);
       this.#beginRun(index, true);
-      const { physicalOffset } = this.#picked[index];
+      const physicalOffset = this.#picked.physicalOffsetAt(index);
       try {
         isThere = await this.#log.copyAsync(this.#target, this.#filled, physicalOffset, this.#runBytes);
       } catch (error) {
@@ -162,22 +156,22 @@ export class GatheringRead {
   }
 
   #makeRoom(): void {
-    this.#target = this.#parts.buffers.take(this.#picked.reduce((bytes, { size }) => bytes + size, 0));
+    this.#target = this.#parts.buffers.take(this.#picked.byteCount);
   }
 
   /** Chooses what is read together: one message, or those that follow each other in one file. */
   #beginRun(from: number, isAlone: boolean): void {
     const picked = this.#picked;
-    const { physicalOffset, size } = picked[from];
-    let bytes = size;
+    const physicalOffset = picked.physicalOffsetAt(from);
+    let bytes = picked.sizeAt(from);
     let count = 1;
     let fileEnd: number | undefined;
-    for (; !isAlone && from + count < picked.length; count++) {
-      const next = picked[from + count];
-      if (next.physicalOffset !== physicalOffset + bytes) break;
+    for (; !isAlone && from + count < picked.count; count++) {
+      const nextOffset = picked.physicalOffsetAt(from + count);
+      if (nextOffset !== physicalOffset + bytes) break;
       fileEnd ??= this.#log.nextFileOffset(physicalOffset);
-      if (next.physicalOffset >= fileEnd || this.#log.isInTail(next.physicalOffset)) break;
-      bytes += next.size;
+      if (nextOffset >= fileEnd || this.#log.isInTail(nextOffset)) break;
+      bytes += picked.sizeAt(from + count);
     }
     this.#runBytes = bytes;
     this.#runCount = count;
@@ -192,12 +186,12 @@ export class GatheringRead {
   #take(index: number, isThere: boolean, isInTail: boolean): void {
     let end = this.#filled + this.#runBytes;
     for (let count = 0; count < this.#runCount; count++) {
-      const picked = this.#picked[index + count];
-      const { physicalOffset, size } = picked;
+      const physicalOffset = this.#picked.physicalOffsetAt(index + count);
+      const size = this.#picked.sizeAt(index + count);
       const isWhole = isThere &&
         (isInTail
           ? this.#target.readInt32BE(this.#filled) === size
-          : isRecord(this.#target, this.#filled, picked));
+          : isRecord(this.#target, this.#filled, physicalOffset, size));
       if (isWhole) {
         this.#filled += size;
         this.#count++;
@@ -206,14 +200,16 @@ export class GatheringRead {
       this.#target.copyWithin(this.#filled, this.#filled + size, end);
       end -= size;
       const hasExpired = physicalOffset < this.#log.minOffset;
-      if (!hasExpired) this.#parts.damage.ofRecord(this.#queue, picked, this.#log.fileOf(physicalOffset));
+      if (hasExpired) continue;
+      const place = { physicalOffset, queueOffset: this.#picked.queueOffsetAt(index + count) };
+      this.#parts.damage.ofRecord(this.#queue, place, this.#log.fileOf(physicalOffset));
     }
   }
 
   /** After an I/O error, returns the messages found so far; the next read starts at `index`. */
   #stoppedAt(index: number, error: unknown): GetResult {
     if (this.#count === 0) throw error;
-    this.#nextBeginOffset = this.#picked[index].queueOffset;
+    this.#nextBeginOffset = this.#picked.queueOffsetAt(index);
     return this.#result();
   }
 
@@ -248,14 +244,14 @@ export function nothing(status: GetStatus, nextBeginOffset: number, queue: AnyQu
   return { status, nextBeginOffset, minOffset, maxOffset, records: [], messageCount: 0, byteCount: 0 };
 }
 
-function isDense(picked: readonly PickedMessage[]): boolean {
-  const span = picked[picked.length - 1].physicalOffset - picked[0].physicalOffset;
-  return span >= 0 && picked.length >= MIN_PER_BLOCK * Math.ceil(span / BLOCK_BYTES);
+function isDense(picked: PickedMessages): boolean {
+  const span = picked.physicalOffsetAt(picked.count - 1) - picked.physicalOffsetAt(0);
+  return span >= 0 && picked.count >= MIN_PER_BLOCK * Math.ceil(span / BLOCK_BYTES);
 }
 
 const lastFrame = emptyFrame();
 
-function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: PickedMessage): boolean {
+function isRecord(bytes: Buffer, at: number, physicalOffset: number, size: number): boolean {
   return bytes.readInt32BE(at) === size && typeof frameRecord(bytes, at, true, lastFrame) !== "string" &&
     lastFrame.physicalOffset === physicalOffset;
 }
@@ -264,17 +260,13 @@ function isRecord(bytes: Buffer, at: number, { physicalOffset, size }: PickedMes
  * Shares the last large read while it is referenced, so a thousand consumers do not hold a thousand copies.
  */
 export class SharedRecords {
-  #picked: readonly PickedMessage[] = [];
+  readonly #picked = new PickedMessages();
   #records: WeakRef<Uint8Array> | undefined;
   readonly #lent = new WeakSet<Uint8Array>();
 
   /** The records of exactly these messages; undefined if they have to be read. */
-  find(picked: readonly PickedMessage[]): Uint8Array | undefined {
-    const known = this.#picked;
-    if (known.length !== picked.length) return undefined;
-    for (let index = 0; index < known.length; index++) {
-      if (known[index].physicalOffset !== picked[index].physicalOffset) return undefined;
-    }
+  find(picked: PickedMessages): Uint8Array | undefined {
+    if (!this.#picked.hasSameRecords(picked)) return undefined;
     const records = this.#records?.deref();
     if (records !== undefined) this.#lent.add(records);
     return records;
@@ -289,9 +281,9 @@ export class SharedRecords {
   }
 
   /** Caches a large result. `records` must hold all of `picked` and not change until `withdraw` allows it. */
-  remember(picked: readonly PickedMessage[], records: Uint8Array): void {
+  remember(picked: PickedMessages, records: Uint8Array): void {
     if (records.length <= MAX_UNSHARED_BYTES) return;
-    this.#picked = picked;
+    this.#picked.assign(picked);
     this.#records = new WeakRef(records);
   }
 }

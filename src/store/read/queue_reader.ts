@@ -25,14 +25,9 @@ import { DamageReport } from "./damage_report.ts";
 import { EntriesAhead } from "./entries_ahead.ts";
 import { FilteredReading } from "./filtered_reading.ts";
 import { LogBlocks } from "./log_blocks.ts";
+import { PickedMessages } from "./picked_messages.ts";
 import { ReadBuffers } from "./read_buffers.ts";
-import {
-  GatheringRead,
-  nothing,
-  type PickedMessage,
-  type ReadingParts,
-  SharedRecords,
-} from "./gathering_read.ts";
+import { GatheringRead, nothing, type ReadingParts, SharedRecords } from "./gathering_read.ts";
 
 /** Broker-side limits of one read. [RMQ MessageStoreConfig.maxTransfer…] */
 export interface ReadOptions {
@@ -65,6 +60,8 @@ export class QueueReader {
   #damage = new DamageReport();
   #coldReads = new ByteGate(MAX_COLD_BYTES);
   #ahead = new EntriesAhead();
+  /** Reused by each read that completes at once. */
+  #picked = new PickedMessages();
   #parts: ReadingParts;
   #maxRecordBytes: number;
 
@@ -157,9 +154,9 @@ export class QueueReader {
   ): GetResult | Promise<GetResult> {
     const { filter } = limits;
     const looksInside = filter?.properties !== undefined;
-    const picked: PickedMessage[] = [];
+    const picked = this.#picked;
+    picked.clear();
     const logEnd = this.#log.writtenOffset;
-    let byteCount = 0;
     let nextBeginOffset = offset;
     let sawRemoved = false;
     let lowest = logEnd;
@@ -178,12 +175,11 @@ export class QueueReader {
         sawRemoved = true;
         continue;
       }
-      if (!looksInside && this.#isFull(picked.length, byteCount, size, physicalOffset, limits)) break;
-      picked.push({ queueOffset: nextBeginOffset, physicalOffset, size });
-      byteCount += size;
+      if (!looksInside && this.#isFull(picked.count, picked.byteCount, size, physicalOffset, limits)) break;
+      picked.add(nextBeginOffset, physicalOffset, size);
       lowest = Math.min(lowest, physicalOffset);
     }
-    if (picked.length === 0) {
+    if (picked.count === 0) {
       return nothing(sawRemoved ? "MESSAGE_WAS_REMOVING" : "NO_MATCHED_MESSAGE", nextBeginOffset, queue);
     }
     const reading = looksInside
@@ -197,7 +193,9 @@ export class QueueReader {
         clock: this.#options.clock,
       })
       : new GatheringRead(this.#parts, queue, picked, nextBeginOffset);
-    return this.isCold(lowest) ? this.#readCold(reading, byteCount) : reading.run();
+    const read = this.isCold(lowest) ? this.#readCold(reading, picked.byteCount) : reading.run();
+    if (read instanceof Promise) this.#picked = new PickedMessages();
+    return read;
   }
 
   #readCold(reading: GatheringRead | FilteredReading, byteCount: number): GetResult | Promise<GetResult> {
@@ -227,13 +225,13 @@ export class QueueReader {
   ): GetResult | Promise<GetResult> {
     const { filter } = limits;
     const looksInside = filter?.properties !== undefined;
-    const picked = new Map<number, BatchUnit & PickedMessage>();
+    const picked = new PickedMessages();
+    const pickedUnits = new Map<number, BatchUnit>();
     const logEnd = this.#log.writtenOffset;
     const units = queue.read(offset, wanted);
     if (units.length === 0) return nothing("OFFSET_FOUND_NULL", queue.offsetAfter(offset, wanted), queue);
     let nextBeginOffset = offset;
     let messageCount = 0;
-    let byteCount = 0;
     let sawRemoved = false;
     let lowest = logEnd;
     for (const unit of units) {
@@ -245,28 +243,30 @@ export class QueueReader {
       } else if (physicalOffset < this.#log.minOffset) sawRemoved = true;
       else {
         const isFull = !looksInside &&
-          this.#isFull(messageCount, byteCount, size, physicalOffset, limits, unit.messageCount);
+          this.#isFull(messageCount, picked.byteCount, size, physicalOffset, limits, unit.messageCount);
         if (isFull) break;
-        picked.set(physicalOffset, { ...unit, queueOffset: baseOffset });
+        if (!pickedUnits.has(physicalOffset)) picked.add(baseOffset, physicalOffset, size);
+        pickedUnits.set(physicalOffset, unit);
         messageCount += unit.messageCount;
-        byteCount += size;
         lowest = Math.min(lowest, physicalOffset);
       }
       nextBeginOffset = behind;
     }
-    if (picked.size === 0) {
+    if (picked.count === 0) {
       return nothing(sawRemoved ? "MESSAGE_WAS_REMOVING" : "NO_MATCHED_MESSAGE", nextBeginOffset, queue);
     }
     const reading = looksInside
-      ? this.#filteredBatches(queue, picked, nextBeginOffset, limits)
-      : new GatheringRead(this.#parts, queue, [...picked.values()], nextBeginOffset);
-    const read = this.isCold(lowest) ? this.#readCold(reading, byteCount) : reading.run();
-    return read instanceof Promise ? read.then((result) => counted(result, picked)) : counted(read, picked);
+      ? this.#filteredBatches(queue, picked, pickedUnits, nextBeginOffset, limits)
+      : new GatheringRead(this.#parts, queue, picked, nextBeginOffset);
+    const read = this.isCold(lowest) ? this.#readCold(reading, picked.byteCount) : reading.run();
+    const count = (result: GetResult) => counted(result, pickedUnits);
+    return read instanceof Promise ? read.then(count) : count(read);
   }
 
   #filteredBatches(
     queue: BatchConsumeQueue,
-    picked: ReadonlyMap<number, BatchUnit & PickedMessage>,
+    candidates: PickedMessages,
+    units: ReadonlyMap<number, BatchUnit>,
     nextBeginOffset: number,
     limits: GetLimits,
   ): FilteredReading {
@@ -275,10 +275,10 @@ export class QueueReader {
       parts: this.#parts,
       queue,
       nextBeginOffset,
-      candidates: [...picked.values()],
+      candidates,
       filter: limits.filter!.properties!,
       isFull: (_count, bytes, size, physicalOffset) => {
-        const more = picked.get(physicalOffset)?.messageCount ?? 1;
+        const more = units.get(physicalOffset)?.messageCount ?? 1;
         if (this.#isFull(messageCount, bytes, size, physicalOffset, limits, more)) return true;
         messageCount += more;
         return false;

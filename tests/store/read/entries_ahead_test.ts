@@ -47,6 +47,14 @@ test("sequential reads share one file read", () => {
   assert.equal(second.hits, 1);
 });
 
+test("large reads share one file read too", () => {
+  const { files, queue } = longQueue();
+  const ahead = new EntriesAhead();
+  const second = files.fail({ operation: "read", code: "EIO", path: /queue/, skip: 1 });
+  for (const from of [0, 500]) assert.equal(ahead.read(queue, from, 500).length, 500 * 20);
+  assert.equal(second.hits, 0);
+});
+
 test("an unreadable region does not hide earlier entries", () => {
   const { files, queue } = longQueue();
   const range = { from: 100 * 20, end: 101 * 20 };

@@ -323,6 +323,13 @@ describe("reading cold data", () => {
     }
   });
 
+  test("a read that waits for the disk keeps its messages while others read", async () => {
+    const { queue, reader } = farApart(10);
+    const reads = [0, 1, 5].map((offset) => reader.get(queue, offset, { maxCount: 3 }));
+    const offsets = (await Promise.all(reads)).map((read) => recordsOf(read).map((one) => one.queueOffset));
+    assert.deepEqual(offsets, [[0, 1, 2], [1, 2, 3], [5, 6, 7]]);
+  });
+
   test("a failed read is an error for the first message, and ends the response before any other", async () => {
     const { files, queue, reader } = farApart(10);
     files.fail({ operation: "read", code: "EIO", path: /log/, times: 2 });
