@@ -16,10 +16,17 @@ interface OwnSocket {
   /** Buffers nothing. @returns the number of bytes that were taken; negative if the socket is closed */
   write(bytes: Uint8Array): number;
   readonly bytesWritten: number;
+  /** A stream has a string here. */
+  readonly readyState: number;
 }
 
 function ownSocketOf(socket: Writable): OwnSocket | undefined {
-  return runtimeName === "bun" ? (socket as { _handle?: OwnSocket | null })._handle ?? undefined : undefined;
+  if (runtimeName !== "bun") return undefined;
+  // The client library runs on any version of Bun, where this private field may hold something else.
+  const { _handle: handle } = socket as { _handle?: Partial<OwnSocket> | null };
+  return typeof handle?.readyState === "number" && handle.write !== undefined
+    ? handle as OwnSocket
+    : undefined;
 }
 
 /** Like `socket.on("data", listener)`, for the socket's only reader. The listener owns each chunk. */

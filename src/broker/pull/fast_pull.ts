@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The fast path of a pull that finds messages. It spares the parsing of the header, the ordinary access check and the
- * encoding of the response's fields. The rules and the read are those of every pull, so nothing here can be stale.
+ * The fast path of a pull that finds messages. It spares the parsing of the header and the ordinary access
+ * check. The rules and the read are those of every pull, so nothing here can be stale.
  * A pull that turns out to wait or to fail is handed over to the ordinary path, which tracks and answers it.
  */
 import { commandOf, type FastPath, type FastPeer, type FastRequest } from "../../remoting/fast_path.ts";
