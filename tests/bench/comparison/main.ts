@@ -32,7 +32,7 @@ const HELP = `deno task bench:compare [options]
 Saves each part in ${RESULTS_FILE} when it ends, and rewrites the tables, the chart and the READMEs.
 
   --only PART,…     Only these parts; the others keep their data
-  --minutes N       Cut warm-ups short to end in this time (28)
+  --minutes N       Cut warm-ups short to end in this time (40)
   --trial           A very short run that writes to dist/trial instead; its figures mean nothing
   --pages           Measure nothing, and write the pages from the saved data
   --executable FILE Measure this rmq instead of building dist/rmq
@@ -68,7 +68,7 @@ const STUCK_FACTOR = 2.5;
 const { values: options } = parseArgs({
   options: {
     only: { type: "string", default: PART_NAMES.join() },
-    minutes: { type: "string", default: "28" },
+    minutes: { type: "string", default: "40" },
     trial: { type: "boolean", default: false },
     pages: { type: "boolean", default: false },
     executable: { type: "string" },

@@ -38,10 +38,10 @@ export const PARTS: Record<PartName, PartRunner> = {
   cold: { run: cold, leastSeconds: 90, sharesServers: true },
   grpc: { run: grpc, leastSeconds: 260, sharesServers: false },
   sync: { run: sync, leastSeconds: 110, sharesServers: false },
-  "set-rmq": { run: productionOfRmq, leastSeconds: 110, sharesServers: false },
-  "set-nats": { run: productionOfNats, leastSeconds: 55, sharesServers: false },
-  "set-kafka": { run: productionOfKafka, leastSeconds: 120, sharesServers: false },
-  "set-apache": { run: productionOfApache, leastSeconds: 140, sharesServers: false },
+  "set-rmq": { run: productionOfRmq, leastSeconds: 160, sharesServers: false },
+  "set-nats": { run: productionOfNats, leastSeconds: 80, sharesServers: false },
+  "set-kafka": { run: productionOfKafka, leastSeconds: 400, sharesServers: false },
+  "set-apache": { run: productionOfApache, leastSeconds: 540, sharesServers: false },
 };
 
 async function start({ site, plan }: Context): Promise<Rows> {

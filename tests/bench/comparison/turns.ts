@@ -46,7 +46,8 @@ export interface Contender {
   readonly deferredMs?: number;
 }
 
-const MAX_WARM_UP_SECONDS = { rmq: 15, Apache: 90, NATS: 12, Kafka: 40, floor: 8 };
+/** For each process: the compilers of a cluster share the cores with each other and with the load. */
+const MAX_WARM_UP_SECONDS = { rmq: 15, Apache: 90, NATS: 12, Kafka: 80, floor: 8 };
 /** With the time that a server must rest, this covers the flush interval of both brokers. */
 const DEFERRED_MS = 250;
 const MAX_DEFERRED_MS = 8000;
@@ -56,7 +57,8 @@ const BUSY_SHARE = 0.25;
 export async function warmUp(context: Context, { name, pid, pids = [pid], run }: Contender): Promise<WarmUp> {
   await context.site.wake(pid);
   const runWindow = async () => (await run(context.plan.windowSeconds)).messagesPerSecond;
-  const warmUp = await warmUntilSteady(pids, runWindow, context.allowance(MAX_WARM_UP_SECONDS[name]));
+  const maxSeconds = context.allowance(MAX_WARM_UP_SECONDS[name] * pids.length);
+  const warmUp = await warmUntilSteady(pids, runWindow, maxSeconds);
   const state = warmUp.isSteady ? "steady" : "NOT steady";
   console.log(
     `  ${name} ${state} after ${warmUp.seconds.toFixed(0)} s: ${warmUp.rates.map(count).join(" ")}`,

@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.Set;
-import java.util.concurrent.Semaphore;
+import java.util.concurrent.ArrayBlockingQueue;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -38,8 +38,12 @@ public class Load {
   /** Room for 32 records: Kafka's format adds about 9 bytes to each, and 100 to the batch. */
   static final int BATCH_BYTES = 100 + 32 * (BODY_BYTES + 9);
 
-  /** As 8 connections with 64 requests each have. */
-  static final int SINGLES_IN_FLIGHT = 512;
+  /**
+   * Each has a message in flight for every partition: 512 in all, as 8 connections with 64 requests each have.
+   * A broker works on one request of a connection at a time, and a request holds one batch per partition. So a
+   * single producer would get only 8 unbatched messages through each round trip to the replicas.
+   */
+  static final int SINGLE_PRODUCERS = 64;
 
   static volatile Exception failure;
   static long p99Nanos;
@@ -49,22 +53,28 @@ public class Load {
     arguments = args;
     Admin admin = Admin.create(settings("server", Map.of("default.api.timeout.ms", 170_000)));
     var producer = producer(Map.of("acks", "1", "batch.size", BATCH_BYTES, "buffer.memory", 4L << 20));
-    KafkaProducer<byte[], byte[]> singleProducer = null;
+    List<KafkaProducer<byte[], byte[]>> singleProducers = new ArrayList<>();
     Set<String> topics = new HashSet<>();
     var input = new BufferedReader(new InputStreamReader(System.in));
     for (String line; (line = input.readLine()) != null; ) {
       String[] words = line.split(" ");
       String topic = words[2];
       if (topics.add(topic)) create(admin, topic);
-      if (words[1].equals("single") && singleProducer == null) {
-        singleProducer = producer(Map.of("acks", "all", "batch.size", 0, "linger.ms", 0));
+      while (words[1].equals("single") && singleProducers.size() < SINGLE_PRODUCERS) {
+        // Further requests would only wait in the socket, with fewer messages in each.
+        var settings = Map.<String, Object>of(
+            "acks", "all", "batch.size", 0, "linger.ms", 0, "max.in.flight.requests.per.connection", 1);
+        var singleProducer = producer(settings);
+        // Otherwise its first send blocks the load until it has connected.
+        singleProducer.partitionsFor(topic);
+        singleProducers.add(singleProducer);
       }
       long start = System.nanoTime();
       long end = start + (long) (Double.parseDouble(words[3]) * 1e9);
       long maxCount = Long.parseLong(words[4]);
       long count = switch (words[1]) {
         case "send" -> send(producer, topic, end, maxCount);
-        case "single" -> sendSingly(singleProducer, topic, end);
+        case "single" -> sendSingly(singleProducers, topic, end);
         default -> read(topic, end, maxCount);
       };
       System.out.println(words[0] + " " + count + " " + (System.nanoTime() - start) + " " + p99Nanos);
@@ -98,25 +108,28 @@ public class Load {
     admin.createTopics(List.of(new NewTopic(topic, PARTITIONS, nodeCount))).all().get();
   }
 
-  static long sendSingly(KafkaProducer<byte[], byte[]> producer, String topic, long end) throws Exception {
+  static long sendSingly(List<KafkaProducer<byte[], byte[]>> producers, String topic, long end) throws Exception {
     byte[] body = new byte[BODY_BYTES];
     new Random(1).nextBytes(body);
-    var room = new Semaphore(SINGLES_IN_FLIGHT);
+    int slotCount = producers.size() * PARTITIONS;
+    var freeSlots = new ArrayBlockingQueue<>(slotCount, false, IntStream.range(0, slotCount).boxed().toList());
     List<Long> latencies = Collections.synchronizedList(new ArrayList<>());
     int count = 0;
     do {
-      room.acquire();
+      int slot = freeSlots.take();
+      var record = new ProducerRecord<byte[], byte[]>(topic, slot % PARTITIONS, null, body);
+      count++;
       long sent = System.nanoTime();
-      producer.send(new ProducerRecord<>(topic, count++ % PARTITIONS, null, body), (metadata, error) -> {
+      producers.get(slot / PARTITIONS).send(record, (metadata, error) -> {
         if (error != null) failure = error;
         latencies.add(System.nanoTime() - sent);
-        room.release();
+        freeSlots.add(slot);
       });
     } while (System.nanoTime() < end);
-    room.acquire(SINGLES_IN_FLIGHT);
+    for (int taken = 0; taken < slotCount; taken++) freeSlots.take();
     if (failure != null) throw failure;
     Collections.sort(latencies);
-    p99Nanos = latencies.get(count * 99 / 100);
+    p99Nanos = latencies.get((int) (count * 99L / 100));
     return count;
   }
 

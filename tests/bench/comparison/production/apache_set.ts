@@ -47,6 +47,8 @@ export async function startApacheSet(directory: string, owner: AsyncDisposableSt
       controllerAddr: `127.0.0.1:${controllerPort}`,
       allAckInSyncStateSet: "true",
       minInSyncReplicas: "2",
+      // After the default of 200 ms, a cold broker rejects most of 512 sends, and so never warms up their path.
+      waitTimeMillsInSendQueue: "60000",
     });
     const options = { name: `apache-${index}`, home, jvm: ["-Xms2g", "-Xmx2g"], systemProperties };
     const main = "org.apache.rocketmq.broker.BrokerStartup";

@@ -26,14 +26,14 @@ type Measure = (context: Context, directory: string, owner: AsyncDisposableStack
 
 const SINGLE_SENDERS = { connections: 8, window: 64 };
 const PULL_GROUP = "pulling";
-/** Also in a trial: each round begins with handshakes, which a cold JVM takes long for. */
+/** Also in a warm-up and a trial: each round begins with handshakes, which a cold JVM takes long for. */
 const ROUND_SECONDS = 3;
 
 /** A part that measures one cluster. */
 function partOf(measure: Measure) {
   return async (context: Context): Promise<Rows> => {
     const owner = context.site.ownerOfPart;
-    const plan = { ...context.plan, roundSeconds: ROUND_SECONDS };
+    const plan = { ...context.plan, roundSeconds: ROUND_SECONDS, windowSeconds: ROUND_SECONDS };
     return await measure({ ...context, plan }, context.site.newDirectory(owner), owner);
   };
 }
