@@ -179,6 +179,7 @@ for (const keeper of ["has read further", "has never met it"]) {
       await first.subscribe(SHARE);
       await first.disconnect();
       const early = keeper === "has read further" ? await network.add("a") : undefined;
+      if (early) await network.restart(early, { clock });
       const watcher = early && await connect(early, "watcher");
       await watcher?.subscribe("t");
       const publisher = await connect(c, "p");
@@ -190,7 +191,7 @@ for (const keeper of ["has read further", "has never met it"]) {
       const a = early ?? await network.add("a");
       const founder = await connect(a, "founder", KEPT);
       await founder.subscribe(SHARE);
-      await until(() => metric(b, "absent_masters") === 2);
+      await until(() => metric(b, "absent_masters") === 2 && (!early || metric(a, "absent_masters") === 2));
       aheadMs = 2 * 3_600_000;
       network.heal();
       await until(() => metric(b, "subscriptions") === 0);

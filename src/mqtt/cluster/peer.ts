@@ -37,6 +37,8 @@ const SLOW_TIMEOUT_MS = 60_000;
 const RETRY_MS = 500;
 /** The retry interval for Apache's brokers and `rmq` 0.1.0. */
 const UNSUPPORTED_RETRY_MS = 30_000;
+/** A master that is absent for this long may never return, so shares merge without it. */
+const LONG_ABSENCE_MS = 3_600_000;
 const KEYS_PER_QUESTION = 1000;
 /** After this many reads in a row that new filters have outdated, one asks for all messages, which none outdates. */
 const MAX_OUTDATED_READS = 2;
@@ -113,6 +115,10 @@ export class Peer {
   /** Like `hasPort`, but also true while the first answer is on the way. */
   get mayHavePort(): boolean {
     return this.hasPort || (this.copier.row === undefined && !this.isDown);
+  }
+
+  get isLongAbsent(): boolean {
+    return this.#context.clock.monotonicMs() - (this.absentSinceMs ?? Infinity) >= LONG_ABSENCE_MS;
   }
 
   async follow(): Promise<void> {

@@ -116,7 +116,8 @@ export class Peers {
     if (this.#peers.size >= MAX_ASKING_MASTERS) throw refused("the cluster has too many masters");
     const peer = this.#peers.get(name) ?? this.#add(name, undefined);
     // All subscribers here would get again what it has stored while it was cut off from the asking master.
-    if (peer.absentSinceMs === undefined) throw refused(`${name} is not absent`);
+    const movesBack = (peer.copier.row?.offset ?? 0) > position.offset;
+    if (movesBack && !peer.isLongAbsent) throw refused(`${name} has been reached within the last hour`);
     peer.copier.rewind(name, position);
   }
 

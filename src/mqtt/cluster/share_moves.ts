@@ -3,6 +3,7 @@
  * Merges a share into the one that another master has too. Its kept members get stand-ins there, so that the other
  * share collects for them while they are offline. It ends once it has delivered what was stored before that.
  */
+import { messageOf } from "../../base/message_of.ts";
 import type { Broker } from "../broker_view.ts";
 import type { Confirmations } from "../confirmations.ts";
 import type { Counts } from "../counts.ts";
@@ -19,8 +20,6 @@ import type { LogPosition, StandInRequest } from "./questions.ts";
 
 const MEMBERS_PER_QUESTION = 1000;
 const MAX_STALLED_SECONDS = 3;
-/** Both shares deliver until they are merged, and a master that is absent for this long may never return. */
-const THIRD_MASTER_WAIT_MS = 3_600_000;
 
 export interface ShareMovesContext extends Pick<Broker, "settings" | "clock" | "store"> {
   readonly peers: Peers;
@@ -103,16 +102,18 @@ export class ShareMoves {
 
   /** The other share lacks the messages from before its start, so this one must copy them all, or leave it a position. */
   async #catchUp(move: Move, peer: Peer): Promise<void> {
-    const { peers, store, clock } = this.#context;
+    const { peers, store, counts } = this.#context;
     await Promise.all(peers.all.map((one) => one.catchUp()));
     const absent = peers.all.filter(({ isDown, copier }) => isDown && copier.row !== undefined);
-    const isAwaited = ({ absentSinceMs = 0 }: Peer) =>
-      clock.monotonicMs() - absentSinceMs < THIRD_MASTER_WAIT_MS;
-    const lacksAny = peer.isDown || absent.some(isAwaited);
+    const lacksAny = peer.isDown || absent.some(({ isLongAbsent }) => !isLongAbsent);
     if (lacksAny || store.refusal !== undefined) throw new Error("the messages are not copied");
     for (const { name, copier } of absent) {
       const { runMs, offset, mark } = copier.row!;
-      await peer.ask("rewind", { name, position: { runMs, offset, mark } });
+      await peer.ask("rewind", { name, position: { runMs, offset, mark } }).catch((error) => {
+        const problem = new MqttError("server_unavailable", messageOf(error));
+        counts.refuse(`a share does not merge into that of ${peer.name} while ${name} is absent`, problem);
+        throw problem;
+      });
     }
     move.endOffset = store.maxPhysicalOffset;
   }

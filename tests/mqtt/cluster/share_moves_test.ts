@@ -240,26 +240,13 @@ test("an earlier member waits for an absent master, and a new one begins the sha
   assert.equal((await fresh.after(0))[0], "here,dismiss");
 });
 
-test("a move waits an hour for a third master whose messages it may lack, then hands its position over", async () => {
+test("a move waits for a third master whose messages it may lack, and hands a long absent one's position over", async () => {
   const { context, second } = newMoves(["clean"]);
-  const { clock, peers } = context;
-  clock.advance(5);
-  const third = {
-    name: "c",
-    isDown: true,
-    copier: { row: {} },
-    absentSinceMs: clock.monotonicMs(),
-    catchUp() {},
-  };
-  const harmless = [{ ...third, isDown: false, absentSinceMs: undefined }, {
-    ...third,
-    copier: {},
-    absentSinceMs: Infinity,
-  }];
-  (peers.all as object[]).push(third, ...harmless);
-  clock.advance(3_599_999);
+  const third = { name: "c", isDown: true, copier: { row: {} }, isLongAbsent: false, catchUp() {} };
+  const harmless = [{ ...third, isDown: false }, { ...third, copier: {} }];
+  (context.peers.all as object[]).push(third, ...harmless);
   assert.equal(await second(), "catch up");
-  clock.advance(1);
+  third.isLongAbsent = true;
   assert.equal(await second(), "catch up,rewind c,move clean");
 });
 
