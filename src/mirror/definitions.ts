@@ -31,6 +31,7 @@ export class Definitions {
 
   /** @param inOrder shared by all that change the target's topics @param isCutOver topics are then left open */
   constructor(
+    readonly sourceName: string,
     readonly target: AdminPeer,
     readonly inOrder: ReturnType<typeof serially>,
     readonly isCutOver: boolean,
@@ -71,7 +72,7 @@ export class Definitions {
     const known = changed.length === 0 ? undefined : await groupConfigs(target);
     for (const config of changed) {
       await attempt(`the group ${config.groupName}`, async () => {
-        await copyGroup(target, config, known!.get(config.groupName), isCutOver);
+        await copyGroup(target, config, known!.get(config.groupName), this);
         this.#groups.set(config.groupName, config);
       });
     }
@@ -112,15 +113,15 @@ async function copyTopic(
   await putTopic(target, changed, attributeChanges(attributes));
 }
 
-/** A group that no mirror has created keeps its settings. @param known the target's group */
+/** A group that this mirror has not created keeps its settings. @param known the target's group */
 async function copyGroup(
   target: AdminPeer,
   config: GroupConfig,
   known: GroupConfig | undefined,
-  isCutOver: boolean,
+  { sourceName, isCutOver }: Pick<Definitions, "sourceName" | "isCutOver">,
 ): Promise<void> {
-  if (known !== undefined && (isCutOver || known.attributes.get(MIRROR_FOLLOWS) !== "true")) return;
-  const attributes = new Map(knownOf(config.attributes, GROUP_ATTRIBUTES)).set(MIRROR_FOLLOWS, "true");
+  if (known !== undefined && (isCutOver || known.attributes.get(MIRROR_FOLLOWS) !== sourceName)) return;
+  const attributes = new Map(knownOf(config.attributes, GROUP_ATTRIBUTES)).set(MIRROR_FOLLOWS, sourceName);
   if (isDeepStrictEqual(known, { ...config, attributes })) return;
   const deleted = [...known?.attributes.keys() ?? []].filter((name) => !attributes.has(name));
   await putGroup(target, { ...config, attributes: attributeChanges(attributes, deleted) });

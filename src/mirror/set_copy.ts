@@ -100,6 +100,7 @@ export class SetCopy {
     this.#history = new History(placement);
     this.#opener = new Opener(parts.api, parts.link);
     this.#definitions = new Definitions(
+      parts.mirror.from.name,
       parts.target,
       parts.mirror.inOrder,
       this.isCutOver || placement.isOpen,

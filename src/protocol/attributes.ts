@@ -171,7 +171,7 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
   ["priority.factor", { changeable: true, problem: between(0, 100) }],
   // rmq only: the definition of a durable JMS subscription.
   ["jms.subscription", { changeable: true, problem: () => undefined }],
-  [MIRROR_FOLLOWS, { changeable: true, problem: oneOf(["true", "false"]) }],
+  [MIRROR_FOLLOWS, { changeable: true, problem: () => undefined }],
   [DELIVERY, {
     changeable: true,
     problem: oneOf(DELIVERIES),

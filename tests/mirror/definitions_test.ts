@@ -10,7 +10,7 @@ import { twoSites } from "./sites.ts";
 test("a mirror that has not noticed a cutover does not close the target again", async () => {
   await using sites = await twoSites();
   const { west } = sites;
-  const definitions = new Definitions(west.master(), (work) => work(), false);
+  const definitions = new Definitions("east", west.master(), (work) => work(), false);
   const update = (attributes: Record<string, string>) => {
     const config = topicConfig("orders", { attributes: new Map(Object.entries(attributes)) });
     const survey = { topics: new Map([["orders", config]]), groups: new Map() };
@@ -28,7 +28,7 @@ test("a mirror that has not noticed a cutover does not close the target again", 
 test("the groups that a mirror has created follow the source's settings until the cutover", async () => {
   await using sites = await twoSites();
   const target = sites.west.master();
-  await putGroup(target, groupConfig("own"));
+  await putGroup(target, { ...groupConfig("own"), attributes: new Map([["+mirror.follows", "north"]]) });
   const own = (await groupConfigs(target)).get("own");
   /** Each call is a new mirror, which knows nothing of the last. */
   const settingsAfter = async (consumeEnable: boolean, attributes: [string, string][], isCutOver = false) => {
@@ -38,7 +38,10 @@ test("the groups that a mirror has created follow the source's settings until th
       attributes: new Map(attributes),
     });
     const groups = new Map(["copied", "own"].map((name) => [name, configOf(name)]));
-    await new Definitions(target, (work) => work(), isCutOver).update({ topics: new Map(), groups }, []);
+    await new Definitions("east", target, (work) => work(), isCutOver).update(
+      { topics: new Map(), groups },
+      [],
+    );
     const found = await groupConfigs(target);
     assert.deepEqual(found.get("own"), own);
     return [found.get("copied")!.consumeEnable, found.get("copied")!.attributes.get("priority.factor")];

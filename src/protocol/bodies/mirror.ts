@@ -22,7 +22,7 @@ export const MIRROR_LATE_MS = 60_000;
  */
 export const MIRROR_CLOSED = "mirror.closed";
 
-/** The attribute of a group that a mirror has created. Its settings follow the source's until the cutover. */
+/** On a group that a mirror has created, it names the source. The group's settings follow those there until the cutover. */
 export const MIRROR_FOLLOWS = "mirror.follows";
 
 export function isClosedByMirror({ attributes }: { attributes: ReadonlyMap<string, string> }): boolean {
