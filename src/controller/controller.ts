@@ -132,7 +132,7 @@ export class Controller {
   /** Publishing comes first, so the controller whose report completes a majority also sees it. */
   async #round(): Promise<void> {
     const { clock } = this.#options;
-    await this.#presence.publish();
+    await this.#presence.publish(this.#calmUntilMs > 0);
     if (clock.monotonicMs() < this.#calmUntilMs && this.#presence.isSettled) return;
     // Set first, so that any change during the round takes it back.
     this.#calmUntilMs = clock.monotonicMs() + CALM_READ_MS;

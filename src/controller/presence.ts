@@ -10,6 +10,8 @@ export const CONTROLLERS = "controllers/";
 export const LEASE_SECONDS = 3;
 /** Rounds come twice a second, so every third one renews the lease, at half of its time. */
 const RENEW_AFTER_MS = 1250;
+/** A round that may elect a master can take a second and a half, which the lease must outlast. */
+const BUSY_RENEW_AFTER_MS = 750;
 
 const schema = v.object({
   address: v.string(),
@@ -50,8 +52,8 @@ export class Presence {
   }
 
   /** Keeps the lease and the key up to date. Calls must not overlap. */
-  async publish(): Promise<void> {
-    const lease = await this.#liveLease();
+  async publish(isCalm: boolean): Promise<void> {
+    const lease = await this.#liveLease(isCalm ? RENEW_AFTER_MS : BUSY_RENEW_AFTER_MS);
     const value = JSON.stringify(this.#own());
     if (value === this.#published) return;
     this.#published = undefined;
@@ -91,11 +93,11 @@ export class Presence {
     if (this.#lease !== undefined) await this.#engine.revoke(this.#lease.id);
   }
 
-  async #liveLease(): Promise<string> {
+  async #liveLease(renewAfterMs: number): Promise<string> {
     const nowMs = this.#clock.monotonicMs();
     const lease = this.#lease;
     if (lease !== undefined) {
-      if (nowMs - lease.renewedMs < RENEW_AFTER_MS) return lease.id;
+      if (nowMs - lease.renewedMs < renewAfterMs) return lease.id;
       if (await this.#engine.renew(lease.id)) {
         lease.renewedMs = nowMs;
         return lease.id;
