@@ -273,17 +273,18 @@ export class InSyncSet {
     const { followers } = this.stream;
     const { electable } = this.known;
     const trial = this.#trial;
-    if (trial?.holdsLog === false && followers.has(trial.id) && this.#hasTables(trial.id)) {
+    const isAlive = (id: number) => followers.has(id) && !this.#watch(id).isStuck;
+    if (trial?.holdsLog === false && isAlive(trial.id) && this.#hasTables(trial.id)) {
       this.#beginTrial(trial.id);
-    } else if (trial !== undefined && (this.#tickCount >= trial.endTick || !followers.has(trial.id))) {
-      this.#trial = followers.has(trial.id) ? this.#tableWaitAfter(trial) : undefined;
+    } else if (trial !== undefined && (this.#tickCount >= trial.endTick || !isAlive(trial.id))) {
+      this.#trial = isAlive(trial.id) ? this.#tableWaitAfter(trial) : undefined;
       if (this.#trial === undefined) this.#nextTrials.set(trial.id, this.#tickCount + TRIAL_TICKS);
       this.#advance();
     }
     const isComplete = followers.size < electable.length;
     if (isComplete || this.#trial !== undefined || this.#isAsking || !this.#options.mayAdd()) return;
     for (const { memberId: id, reportedOffset, isLearner } of followers.values()) {
-      if (isLearner || electable.includes(id) || this.#nextTrials.has(id)) continue;
+      if (isLearner || electable.includes(id) || this.#nextTrials.has(id) || !isAlive(id)) continue;
       if (reportedOffset < this.#owed.offset || this.#watch(id).tableVersion < 0) continue;
       return this.#beginTrial(id);
     }

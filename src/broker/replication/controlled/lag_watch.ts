@@ -40,6 +40,10 @@ export class LagWatch {
     return this.#stuckTicks * TICK_MS;
   }
 
+  get isStuck(): boolean {
+    return this.stuckMs >= this.#limits.stuckMs;
+  }
+
   /** @param owed what the master had at the last tick, whose time was `lastTickMs` */
   tick(follower: Follower | undefined, owed: Progress, lastTickMs: number): void {
     const { reportedOffset: offset = -1, reportCount = 0 } = follower ?? {};
@@ -60,11 +64,11 @@ export class LagWatch {
 
   /** Why the master should not wait for this slave; undefined if it keeps up. */
   problem(follower: Follower | undefined, confirmedOffset: number, endOffset: number): string | undefined {
-    const { stuckMs, behindMs, maxGapBytes } = this.#limits;
+    const { behindMs, maxGapBytes } = this.#limits;
     if (follower === undefined || follower.reportedOffset < 0) return "its connection ended";
     const gapBytes = endOffset - follower.reportedOffset;
     if (follower.reportedOffset < confirmedOffset) return "it has lost the end of its log";
-    if (this.stuckMs >= stuckMs) return `no progress for ${(this.stuckMs / 1000).toFixed(1)} s`;
+    if (this.isStuck) return `no progress for ${(this.stuckMs / 1000).toFixed(1)} s`;
     if (this.#behindTicks * TICK_MS >= behindMs) {
       return `behind for ${behindMs} ms (haMaxTimeSlaveNotCatchup)`;
     }

@@ -273,6 +273,18 @@ test("the tables wait once for a slave whose copies fail, and again when it has 
   ]);
 });
 
+test("the tables wait for a slave that falls silent in its trial no longer than for a member", () => {
+  const master = new Master([1]);
+  const { set } = master;
+  set.changeTables();
+  master.report(2, 100, { tableVersion: 0 });
+  const waitingTicks = Array.from({ length: 60 }, () => {
+    master.tick();
+    return set.changeTables() > set.confirmation.tables.value;
+  }).filter(Boolean).length;
+  assert.ok(waitingTicks > 0 && waitingTicks * TICK_MS < SETTINGS.slaveTimeoutMs, `${waitingTicks} ticks`);
+});
+
 test("a member is waited for while a request to add it may have taken effect", async () => {
   const {
     CONTROLLER_FENCED_MASTER_EPOCH,
