@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CleanStop } from "../../../src/store/checkpoint/clean_stop.ts";
+import { QueueStates } from "../../../src/store/queues/queue_states.ts";
 import { RebuildNote } from "../../../src/store/queues/rebuild_note.ts";
 import { recover, type RecoveryOptions, type RecoveryResult } from "../../../src/store/recovery/recovery.ts";
 import { logged } from "../../harness/logged.ts";
@@ -310,6 +311,24 @@ test("a queue that has lost its files since the clean stop is rebuilt, and keeps
       true,
     ]);
     assert.deepEqual(steps(), ["opened T", "rebuild Old", "forget marks", "opened Old"]);
+  }
+});
+
+test("a rebuilt queue goes on from its saved offset only if that is ahead, by a gap that it can fill", async () => {
+  const nextOffsetIfSaved = async (maxOffset: number) => {
+    const scene = whole();
+    const states = scene.loadedQueues().states();
+    states.set("Old", new QueueStates([0, 0, maxOffset, placeOf(1) + 1000]));
+    const { queues } = await start(scene, {
+      ...CLEAN,
+      cleanStop: { ...STOP, queueEnds: 12 + maxOffset, queues: { minPhysicalOffset: 0 } as never },
+      savedQueues: () => states,
+    });
+    return queues.get("Old", 0)!.nextOffset;
+  };
+  // The queue has 2 entries, and a file holds 10.
+  for (const [saved, next] of [[1, 2], [3, 3], [12, 12], [13, 2]]) {
+    assert.equal(await nextOffsetIfSaved(saved), next, `saved ${saved}`);
   }
 });
 
