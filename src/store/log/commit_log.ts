@@ -411,9 +411,9 @@ export class CommitLog {
   }
 }
 
-/** -1 if all bytes are zero. */
+/** Less than `from` if all bytes are zero. */
 function lastNonZero(bytes: Buffer, from: number, to: number): number {
   let at = to - 1;
   while (at >= from && bytes[at] === 0) at--;
-  return at < from ? -1 : at;
+  return at;
 }
