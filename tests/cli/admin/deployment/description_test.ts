@@ -12,7 +12,7 @@ import { stakesOf } from "../../../../src/cli/admin/deployment/refusals.ts";
 import { removalOf } from "../../../../src/cli/admin/deployment/remove.ts";
 import { unitsInStopOrder } from "../../../../src/cli/admin/deployment/retire.ts";
 import { isInnerUser } from "../../../../src/cli/admin/deployment/secrets.ts";
-import { serversOf, serversOn } from "../../../../src/cli/admin/deployment/servers.ts";
+import { isAmong, serversOf, serversOn, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
 import { localSite } from "../../../../src/cli/admin/deployment/site.ts";
 import { backupUnitsOf, catchUpUnitOf, unitOf } from "../../../../src/cli/admin/deployment/units.ts";
 import { inFolder } from "./folder.ts";
@@ -304,5 +304,12 @@ test("only whole units are stopped, and a set's backup is not taken for a set na
   for (const units of [order, order.toReversed()]) {
     const systemd = new Map([...units, "rmq-prod.a.timer.new"].map((name) => [name, ""]));
     assert.deepEqual(unitsInStopOrder({ files: { systemd } } as unknown as HostState), order);
+  }
+});
+
+test("a server is known by its name and its host together", () => {
+  const servers = serversOf(siteWith());
+  for (const one of servers) {
+    assert.deepEqual(servers.filter((other) => isAmong([{ ...one }], other)).map(titleOf), [titleOf(one)]);
   }
 });

@@ -222,3 +222,17 @@ test(
     assert.deepEqual(readdirSync(folder.home), ["precious"]);
   }),
 );
+
+test("a key that only contains the name of a replaced key is not dropped in silence", () => {
+  const keys = [
+    "oldbrokerId",
+    "brokerIdOld",
+    "olddLegerGroup",
+    "oldstorePath",
+    "oldtotalReplicas",
+    "totalReplicasOld",
+  ];
+  assert.deepEqual(settingsOf(filesOf(keys.map((key) => `${key}=1`).join(" ")), "failover", []).notes, [
+    `Left out, because they have no effect in rmq: ${keys.join(", ")}.`,
+  ]);
+});

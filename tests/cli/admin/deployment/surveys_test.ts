@@ -2,6 +2,7 @@
 /** What follows from a survey of the hosts alone: programs, absences, restores and upgrades. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { restoreTargets } from "../../../../src/cli/admin/deployment/backup.ts";
 import { COMMITMENTS } from "../../../../src/cli/admin/deployment/commitments.ts";
 import { type HostState, settingsIn, type Survey } from "../../../../src/cli/admin/deployment/host_state.ts";
@@ -14,6 +15,7 @@ import {
   chooseEtcd,
   chooseRmq,
   type LocalPrograms,
+  localPrograms,
   requireNoDowngrade,
   versionWarnings,
 } from "../../../../src/cli/admin/deployment/versions.ts";
@@ -172,4 +174,16 @@ test("a damaged file on a host counts as one without settings", () => {
     undefined,
     undefined,
   ]);
+});
+
+test("under a runtime this machine has an rmq to copy only if the operator names one", () => {
+  const surroundings = { program: import.meta.url } as never;
+  const file = fileURLToPath(import.meta.url);
+  const { rmq, isRmqGiven } = localPrograms(file, surroundings);
+  assert.deepEqual([rmq?.file, rmq?.path, isRmqGiven], [file, "/usr/local/bin/rmq", true]);
+  assert.deepEqual(localPrograms(undefined, surroundings), {
+    rmq: undefined,
+    isRmqGiven: false,
+    etcd: undefined,
+  });
 });
