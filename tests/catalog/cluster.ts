@@ -190,7 +190,10 @@ export class CatalogCluster {
     const brokers = this.#running;
     await eventually(async () => {
       const all = await Promise.all([...brokers, this.nameServer!].map((one) => this.status(one)));
-      return all.every(({ state, stamp }) => state === "current" && isSameStamp(stamp!, all[0].stamp));
+      // A server that is joining serves clients by its own tables, and has no stamp yet.
+      return all.every(({ state, stamp }) =>
+        state === "current" && stamp && isSameStamp(stamp, all[0].stamp)
+      );
     });
     await this.registered();
   }
