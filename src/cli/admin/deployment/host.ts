@@ -5,7 +5,7 @@
  */
 import { posix } from "node:path";
 import type { HostFile } from "./generate.ts";
-import { markOf, type Need, UNITS } from "./host_state.ts";
+import { LAST_MASTER_MARK, markOf, type Need, UNITS } from "./host_state.ts";
 import type { Program } from "./programs.ts";
 import { configFileOf, type Server } from "./servers.ts";
 import { type Site, storeOf } from "./site.ts";
@@ -226,10 +226,17 @@ export class Host {
     await this.#run([sh`rm -f ${file} ${`${file}.bak`} ${this.configPath(`${broker.name}.needs-`)}*`]);
   }
 
-  /** Call once the controllers have forgotten these members. They never accept those ids again. */
-  async deleteIdentities(brokers: readonly Server[]): Promise<void> {
-    const files = brokers.map((broker) => `${storeOf(this.site, this.name, broker)}/brokerIdentity`);
-    if (files.length > 0) await this.#run([sh`rm -f ${files}`]);
+  /**
+   * Lets a removed member's store join again, since controllers never accept a forgotten id.
+   * @param isLastMaster its whole set is removed, and it must start first if the set returns
+   */
+  async deleteIdentity(broker: Server, isLastMaster = false): Promise<void> {
+    const store = storeOf(this.site, this.name, broker);
+    const mark = `${store}/${LAST_MASTER_MARK}`;
+    await this.#run([
+      isLastMaster ? sh`if [ -d ${store} ]; then touch ${mark}; fi` : sh`rm -f ${mark}`,
+      sh`rm -f ${`${store}/brokerIdentity`}`,
+    ]);
   }
 
   /** @param names of files in the configuration directory */

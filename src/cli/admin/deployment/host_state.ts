@@ -12,6 +12,8 @@ import { type Site, storeOf } from "./site.ts";
 import { sh, type Ssh } from "./ssh.ts";
 import { ACCOUNT, EXECUTABLE, unitNameOf } from "./units.ts";
 
+/** A file in the store of the member that was master when its set was removed. */
+export const LAST_MASTER_MARK = "rmq-last-master";
 export const UNITS = "/etc/systemd/system";
 
 /**
@@ -41,6 +43,8 @@ export interface HostState {
   readonly withLog: readonly string[];
   /** Brokers that have an id in a set with failover. */
   readonly withIdentity: readonly string[];
+  /** Brokers that were master when their set was removed, and have not served since. */
+  readonly lastMasters: readonly string[];
   /** Brokers whose store belongs to another account, as an imported one does. */
   readonly withForeignStore: readonly string[];
   /** Brokers whose store is being restored. */
@@ -117,6 +121,7 @@ export async function inspect(ssh: Ssh, site: Site, host: string): Promise<HostS
     starting: all("activating"),
     withLog: all("log"),
     withIdentity: all("identity"),
+    lastMasters: all("last-master").filter((name) => !all("identity").includes(name)),
     withForeignStore: all("foreign"),
     withPartialStore: all("partial"),
   };
@@ -148,6 +153,7 @@ function inspection(site: Site, host: string): string[] {
       return [
         sh`if [ -n "$(ls -A ${`${store}/commitlog`} 2>/dev/null)" ]; then echo log ${server.name}; fi`,
         sh`if [ -s ${`${store}/brokerIdentity`} ]; then echo identity ${server.name}; fi`,
+        sh`if [ -e ${`${store}/${LAST_MASTER_MARK}`} ]; then echo last-master ${server.name}; fi`,
         sh`if [ -e ${`${store}/${RESTORE_MARK}`} ]; then echo partial ${server.name}; fi`,
         sh`if [ -d ${store} ] && [ "$(stat -L -c %U ${store})" != ${ACCOUNT} ]; then echo foreign ${server.name}; fi`,
       ];

@@ -177,14 +177,15 @@ function hostWarnings(site: Site, { name, state, servers }: HostPlan, options: P
 
 /**
  * With failover, the first member to register becomes master, and the others then set aside what it lacks. So in a
- * set that has a log, the first member with a log starts before the rest. A classic master without a log copies
- * its slave's, but begins a new one if it finds no slave.
+ * set that has a log, the first member with a log starts before the rest; in a set that was removed, its last master.
+ * A classic master without a log copies its slave's, but begins a new one if it finds no slave.
  */
 function laterStarts(site: Site, hosts: readonly HostPlan[]): Server[] {
   const stateOf = ({ host }: Server) => hosts.find(({ name }) => name === host)!.state;
   const hasLog = (server: Server) => stateOf(server).withLog.includes(server.name);
   const rank = ({ set, host }: Server) => set!.hosts.indexOf(host);
-  const withLog = hosts.flatMap(({ servers }) => servers).filter(hasLog).sort((a, b) => rank(a) - rank(b));
+  const turn = (server: Server) => stateOf(server).lastMasters.includes(server.name) ? -1 : rank(server);
+  const withLog = hosts.flatMap(({ servers }) => servers).filter(hasLog).sort((a, b) => turn(a) - turn(b));
   return hosts.flatMap(({ starts }) => starts).filter((server) => {
     const first = withLog.find(({ name }) => name === server.name);
     if (first === undefined || first === server) return false;

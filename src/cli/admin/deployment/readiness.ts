@@ -105,6 +105,17 @@ export class RunningCluster {
     return masterHostOf(this.site, set, info);
   }
 
+  /**
+   * The host of the member that has every message of a stopped set with failover.
+   * @returns undefined if the controllers know of none
+   */
+  async lastMasterOf(set: BrokerSet): Promise<string | undefined> {
+    const info = (await controllersOf(this.site, this.cluster).replicas([set.name])).get(set.name);
+    const member = info?.replicas.find(({ brokerId }) => brokerId === info.masterBrokerId) ??
+      info?.replicas.find(({ inSync }) => inSync);
+    return member && set.hosts.find((host) => isAt(this.site, set, host, member.brokerAddress));
+  }
+
   /** How long ago the member on `host` stopped being master, if it says so. */
   async steppedDownAgoMs(set: BrokerSet, host: string): Promise<number | undefined> {
     if (!hasFailover(this.site.description)) return undefined;

@@ -75,13 +75,12 @@ export const removeCommand = adminCommand({
       }
       if (set !== undefined) await removeSet(fleet, site, survey, set);
       for (const host of hosts) await retire(fleet, site, set ? await fleet.survey(site) : survey, host);
+      if (set === undefined && survey.states.has(name)) {
+        const brokers = serversOn(site, name).filter((server) => server.set !== undefined);
+        for (const broker of brokers) await fleet.host(site, name).deleteIdentity(broker);
+      }
       replaceFile(descriptionFile(folder), after.text);
       await deployment.apply();
-      for (const host of hosts.filter((host) => survey.states.has(host))) {
-        await fleet.host(site, host).deleteIdentities(
-          serversOn(site, host).filter((one) => one.set !== undefined),
-        );
-      }
       const { catalogSet } = after.site.description;
       // After an interruption, `set` is gone from the description. A host's name is in no row.
       if (catalogSet !== undefined) {
@@ -158,10 +157,18 @@ async function removeSet(fleet: Fleet, site: Site, survey: Survey, set: BrokerSe
   await fleet.out.line(`Stopping ${set.name}`);
   const members = serversOf(site).filter(({ name, host }) => name === set.name && survey.states.has(host));
   await onEach(members, (member) => fleet.host(site, member.host).removeBroker(member));
-  await asAdministrator(site, (cluster) => {
+  // A repeated removal finds no master at the controllers, and must keep the mark of the first.
+  const deleteIdentities = (lastMaster: string | undefined) =>
+    onEach(members, (member) => {
+      const { host } = member;
+      const isMarked = survey.states.get(host)!.lastMasters.includes(set.name);
+      return fleet.host(site, host).deleteIdentity(member, lastMaster ? host === lastMaster : isMarked);
+    });
+  await asAdministrator(site, async (cluster) => {
     const { running } = rolloutOn(fleet, site, cluster, {});
-    return running.until(() => running.forgetMembers(set, set.hosts));
+    if (hasFailover(site.description)) {
+      await running.until(async () => void await deleteIdentities(await running.lastMasterOf(set)));
+    }
+    await running.until(() => running.forgetMembers(set, set.hosts));
   });
-  // Otherwise a later set of this name could not register.
-  await onEach(members, (member) => fleet.host(site, member.host).deleteIdentities([member]));
 }

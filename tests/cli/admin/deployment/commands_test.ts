@@ -222,6 +222,9 @@ onDeployed(
       hosts.map((host) => [...world.machine(host).storesWithoutIdentity]),
       hosts.map(() => ["broker-b"]),
     );
+    const { lastMaster } = world.servers.sets.get("broker-b")!;
+    assert.notEqual(lastMaster, hosts[0]);
+    assert.deepEqual(hosts.filter((host) => world.machine(host).lastMasters.has("broker-b")), [lastMaster]);
     assert.match(await world.fails("remove", "broker-a"), /broker-a is the last set/);
   },
   TWO_SETS,

@@ -245,7 +245,9 @@ onHost("units are asked for their state, and only installed ones are stopped or 
   assert.deepEqual([root.list(UNITS), root.list(CONFIG)], [[unitOf("etcd")], ["etcd.yml"]]);
 
   for (const name of ["brokerIdentity", "checkpoint"]) root.write(`${DATA}/broker-a/${name}`);
-  await host.deleteIdentities([broker]);
+  await host.deleteIdentity(broker, true);
+  assert.deepEqual(root.list(`${DATA}/broker-a`), ["checkpoint", "rmq-last-master"]);
+  await host.deleteIdentity(broker);
   assert.deepEqual(root.list(`${DATA}/broker-a`), ["checkpoint"]);
 });
 
@@ -301,6 +303,7 @@ onHost("an inspection finds the programs, files, servers and stores of a host", 
     starting: [],
     withLog: [],
     withIdentity: [],
+    lastMasters: [],
     withForeignStore: [],
     withPartialStore: [],
   };
@@ -320,6 +323,7 @@ onHost("an inspection finds the programs, files, servers and stores of a host", 
     [`${DATA}/namesrv/commitlog/0`]: "",
     [`${DATA}/broker-a/commitlog/0`]: "",
     [`${DATA}/broker-a/brokerIdentity`]: "1",
+    [`${DATA}/broker-a/rmq-last-master`]: "",
     [`${DATA}/broker-a/owner`]: "root",
     "/backups/broker-a/x": "",
   };

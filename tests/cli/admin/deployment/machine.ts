@@ -30,6 +30,7 @@ export class Machine {
   readonly foreignStores = new Set<string>();
   /** The stores whose `brokerIdentity` was deleted. */
   readonly storesWithoutIdentity = new Set<string>();
+  readonly lastMasters = new Set<string>();
   readonly timers = new Set<string>();
 
   /** What the script of `inspect` prints. */
@@ -46,6 +47,7 @@ export class Machine {
       ),
       ...[...this.running.keys()].map((name) => `active ${name}`),
       ...brokers.map((name) => `log ${name}`),
+      ...[...this.lastMasters].map((name) => `last-master ${name}`),
       ...brokers.filter((name) => !this.storesWithoutIdentity.has(name))
         .map((name) => `${this.foreignStores.has(name) ? "foreign" : "identity"} ${name}`),
     ].join("\n");
@@ -176,8 +178,10 @@ export class ModelHost extends Host {
     this.#machine.files.config.delete(configFileOf(broker));
   }
 
-  override async deleteIdentities(brokers: readonly Server[]): Promise<void> {
-    for (const { name } of brokers) this.#machine.storesWithoutIdentity.add(name);
+  override async deleteIdentity({ name }: Server, isLastMaster = false): Promise<void> {
+    this.#machine.storesWithoutIdentity.add(name);
+    if (isLastMaster) this.#machine.lastMasters.add(name);
+    else this.#machine.lastMasters.delete(name);
   }
 
   override async deleteFiles(names: readonly string[]): Promise<void> {

@@ -21,6 +21,8 @@ export type Answer = Partial<Request> & { readonly remark?: string };
 interface ModelSet {
   readonly port: string;
   master: string | undefined;
+  /** Controllers still name it while the whole set is down. */
+  lastMaster?: string;
   /** The host of each broker id. */
   readonly members: Map<number, string>;
 }
@@ -74,6 +76,7 @@ export class ModelServers {
     if (!living.includes(set.master!)) {
       set.master = living.find((host) => this.replicaChanges.get(host)?.inSync !== false);
     }
+    set.lastMaster = set.master ?? set.lastMaster;
     return set.master;
   }
 
@@ -183,7 +186,8 @@ export class ModelServers {
         ...this.replicaChanges.get(host),
       };
     });
-    const masterBrokerId = replicas.findLast(({ brokerAddress }) => brokerAddress === `${master}:${port}`)
+    const known = living.length === 0 ? this.sets.get(name)!.lastMaster : master;
+    const masterBrokerId = replicas.findLast(({ brokerAddress }) => brokerAddress === `${known}:${port}`)
       ?.brokerId;
     return { masterBrokerId, masterEpoch: 1, syncStateSetEpoch: 1, replicas };
   }

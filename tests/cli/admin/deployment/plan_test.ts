@@ -533,6 +533,7 @@ withCluster(
     };
     assert.equal(await waiting({}, {}), "a");
     assert.equal(await waiting({ withIdentity: [] }, { withIdentity: [] }), "ac");
+    assert.equal(await waiting({ withIdentity: [] }, { withIdentity: [], lastMasters: ["broker-a"] }), "ab");
     assert.equal(await waiting({}, { withForeignStore: ["broker-a"] }), "ac");
     assert.equal(await waiting({ withLog: [] }, { withLog: [] }), "");
   },

@@ -51,6 +51,7 @@ export const EMPTY_HOST: HostState = {
   starting: [],
   withLog: [],
   withIdentity: [],
+  lastMasters: [],
   withForeignStore: [],
   withPartialStore: [],
 };
