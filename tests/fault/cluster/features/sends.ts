@@ -41,8 +41,9 @@ const dedup: Feature = {
   chance: 0.25,
   act(world, random) {
     const producers = world.the(Producers);
-    // The days may pass between two attempts, and outlast the window.
-    const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice: world.has("days away") });
+    // The days may pass between two attempts, and outlast the window. A restore forgets what a mirror has copied.
+    const mayBeStoredTwice = world.has("days away") || (world.has("backups") && world.has("mirror"));
+    const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
     world.tell(`#${id}: a message that is sent repeatedly to ${order.brokerName}`);
