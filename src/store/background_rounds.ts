@@ -6,7 +6,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../base/loop/clock.ts";
 import { type DerivedFlusher, MAX_FAILED_ROUNDS } from "./checkpoint/derived_flusher.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
-import type { LogExpiry } from "./cleaning/log_expiry.ts";
+import type { Aside, LogExpiry } from "./cleaning/log_expiry.ts";
 import type { DeletedFiles } from "./files/deleted_files.ts";
 import type { Refusal } from "./log/refusal.ts";
 import type { RefusalReason } from "./types.ts";
@@ -21,7 +21,7 @@ export interface BackgroundRoundsOptions {
   clock: Clock;
   directory: Pick<StoreDirectory, "keepMarked">;
   derived: DerivedFlusher;
-  expiry: Pick<LogExpiry, "round">;
+  expiry: Pick<LogExpiry, "round" | "checkDisk">;
   deletedFiles: Pick<DeletedFiles, "remove">;
   refusal: Refusal;
   consumeQueueFlushIntervalMs: number;
@@ -33,6 +33,9 @@ export class BackgroundRounds {
   readonly #work = new BackgroundWork();
   /** Runs separately because removing files can take minutes. */
   readonly #removal = new BackgroundWork();
+  /** Flushes queues while a cleaning round in `#work` waits, as for the search of a file with millions of timers. */
+  readonly #meanwhile = new BackgroundWork();
+  #isCleaningAside = false;
   readonly #timers: Timer[];
   #checkTimer: Timer | undefined;
 
@@ -41,8 +44,13 @@ export class BackgroundRounds {
     this.#options = options;
     const { clock, expiry, consumeQueueFlushIntervalMs, cleanIntervalMs } = options;
     this.#timers = [
-      clock.every(consumeQueueFlushIntervalMs, () => this.#work.run(this.#flushDerived)),
-      clock.every(cleanIntervalMs, () => this.#work.run(expiry.round)),
+      clock.every(consumeQueueFlushIntervalMs, () => {
+        (this.#isCleaningAside ? this.#meanwhile : this.#work).run(this.#flushDerived);
+      }),
+      clock.every(cleanIntervalMs, () => {
+        if (this.#isCleaningAside) expiry.checkDisk();
+        this.#work.run(this.#clean);
+      }),
       clock.every(cleanIntervalMs, () => this.#removal.run(this.#removeDeleted)),
     ];
     this.#checkQueues(checks);
@@ -55,6 +63,18 @@ export class BackgroundRounds {
     this.#options.derived.onClosing();
     await Promise.all([this.#work.stop(), this.#removal.stop()]);
   }
+
+  #clean = (): Promise<void> => this.#options.expiry.round(this.#aside);
+
+  #aside: Aside = async (work) => {
+    this.#isCleaningAside = true;
+    try {
+      return await work;
+    } finally {
+      this.#isCleaningAside = false;
+      await this.#meanwhile.done;
+    }
+  };
 
   #removeDeleted = (): Promise<void> => this.#options.deletedFiles.remove(() => !this.#removal.isStopped);
 
@@ -102,6 +122,11 @@ export class BackgroundWork {
   /** Long tasks poll this and end early. */
   get isStopped(): boolean {
     return this.#isStopped;
+  }
+
+  /** Resolves when the work that is queued now has ended. */
+  get done(): Promise<void> {
+    return this.#last;
   }
 
   /** Queues `work`, unless it is already queued. */

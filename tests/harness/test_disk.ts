@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Buffer } from "node:buffer";
 import { diskFiles } from "../../src/store/files/disk_files.ts";
 import type { Files, StoreFile } from "../../src/store/files/files.ts";
 
-/** The real disk, with a made-up usage and syncs that can hang or fail. */
+/** The real disk, with a made-up usage, writes that can fail, and syncs that can hang or fail. */
 export class TestDisk {
   usedPercent = 10;
   hanging: PromiseWithResolvers<void> | undefined;
   failsSyncs = false;
+  /** Whether a write of these bytes finds no space. */
+  lacksSpaceFor = (_bytes: Buffer) => false;
 
   readonly files: Files = {
     ...diskFiles,
@@ -20,6 +23,13 @@ export class TestDisk {
   };
 
   #faulty(file: StoreFile): StoreFile {
+    const writeAt = file.writeAt.bind(file);
+    file.writeAt = (bytes, position) => {
+      if (this.lacksSpaceFor(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length))) {
+        throw Object.assign(new Error("ENOSPC: no space left on device, write"), { code: "ENOSPC" });
+      }
+      writeAt(bytes, position);
+    };
     const sync = file.sync.bind(file);
     file.sync = async () => {
       await sync();

@@ -39,6 +39,8 @@ export interface WaitingRescueOptions extends WaitingSources, Pick<CopyParts, "t
 
 /** What the search of one log file has found. */
 interface Findings {
+  /** Whether retries can be stored. */
+  readonly hasRoom: boolean;
   /** By group and topic. */
   readonly losses: Map<string, WaitingLoss>;
   readonly rechecks: { readonly loss: WaitingLoss; readonly hasEnded: Waiting["hasEnded"] }[];
@@ -48,43 +50,70 @@ interface Findings {
 export class WaitingRescue {
   readonly #options: WaitingRescueOptions;
   /** The last rescued offset of each queue, so that a deletion that is tried again stores no retry twice. */
-  readonly #rescued = new Map<string, number>();
+  #rescued = new Map<string, number>();
+  /** The part of `#rescued` that is known to be written to the log. */
+  #written = new Map<string, number>();
+  /** Where the last rescued retry ends in the log. */
+  #lastEndOffset = 0;
+  /** Why retries that the current search has rescued were not written. */
+  #failure: StoreRefusedError | undefined;
   #isStopped = false;
 
   constructor(options: WaitingRescueOptions) {
     this.#options = options;
-    options.store.watchLogFiles((endOffset) => this.#beforeDeletion(endOffset));
-    options.store.onLoss(() => this.#rescued.clear());
+    options.store.watchLogFiles((endOffset, isFull) => this.#beforeDeletion(endOffset, isFull));
+    options.store.onLoss((fromOffset, error) => {
+      if (fromOffset >= this.#lastEndOffset) return;
+      this.#rescued = new Map(this.#written);
+      this.#lastEndOffset = 0;
+      this.#failure = error;
+    });
   }
 
   stop(): void {
     this.#isStopped = true;
   }
 
-  /** Rejects, so that the file stays, if a retry can't be stored. */
-  async #beforeDeletion(endOffset: number): Promise<(isEarly: boolean) => void> {
-    const { store, clock, isSlave, onLost } = this.#options;
+  /**
+   * Rejects, so that the file stays, if a retry can't be stored. With tiered storage, deleting is a full disk's only
+   * way out, so there the retry is counted as lost.
+   */
+  async #beforeDeletion(endOffset: number, isFull: boolean): Promise<(isEarly: boolean) => void> {
+    const { store, isSlave } = this.#options;
     if (isSlave) return () => {};
-    const findings: Findings = { losses: new Map(), rechecks: [], rescuedCount: 0 };
+    try {
+      return await this.#search(endOffset, true);
+    } catch (error) {
+      const lacksRoom = error instanceof StoreRefusedError && (isFull || error.reason === "DISK_FULL");
+      if (!lacksRoom || store.tiers?.isLocal !== false) throw error;
+      return await this.#search(endOffset, false);
+    }
+  }
+
+  async #search(endOffset: number, hasRoom: boolean): Promise<(isEarly: boolean) => void> {
+    const { store, clock, onLost } = this.#options;
+    const findings: Findings = { hasRoom, losses: new Map(), rechecks: [], rescuedCount: 0 };
+    this.#failure = undefined;
     const slices = new Slices(clock);
     for (const search of searchesBefore(this.#options, endOffset)) {
       for await (const waiting of untilUnreadable(search)) {
+        this.#requireUnbroken();
         if (waiting?.hasEnded() === false) this.#examine(waiting, findings);
         if (slices.isOver) await slices.pause();
-        this.#requireRunning();
       }
     }
     const { losses, rechecks, rescuedCount } = findings;
+    if (rescuedCount > 0) await store.flush();
+    this.#requireUnbroken();
     if (rescuedCount > 0) {
-      await store.flush();
       logger.warn("{rescuedCount} retries come early, because their log file is deleted", { rescuedCount });
     }
-    this.#requireRunning();
     for (const { loss, hasEnded } of rechecks) if (hasEnded()) loss.count--;
     return (isEarly) => onLost([...losses.values()].filter(({ count }) => count > 0), isEarly);
   }
 
-  #requireRunning(): void {
+  #requireUnbroken(): void {
+    if (this.#failure !== undefined) throw this.#failure;
     if (this.#isStopped) throw new StoreRefusedError("SHUT_DOWN", "the broker stops, so its log files stay");
   }
 
@@ -94,7 +123,7 @@ export class WaitingRescue {
     const place = realPlaceOf(properties, record.topic);
     if (place === undefined || wasDeleted(record, deletedTopics.ends) || isHandedOver(record)) return;
     if (messageExpiryOf(properties, record) <= clock.nowMs()) return;
-    if (this.#outlastsLog(place.topic)) {
+    if (this.#outlastsLog(place.topic) && (findings.hasRoom || this.#isRescued(record))) {
       this.#rescue(record, toReadQueue(topics, draftOfRecord(record, place, properties, record.properties)));
       findings.rescuedCount++;
       return;
@@ -114,12 +143,21 @@ export class WaitingRescue {
   }
 
   /** The retry may use the room that is left for consumers' state, because its whole file is freed next. */
-  #rescue({ topic, queueId, queueOffset }: MessageRecord, retry: MessageDraft): void {
-    const queue = `${queueId}@${topic}`;
-    if (queueOffset <= (this.#rescued.get(queue) ?? -1)) return;
-    this.#options.store.append(retry, "state");
-    this.#rescued.set(queue, queueOffset);
+  #rescue(record: MessageRecord, retry: MessageDraft): void {
+    const { store } = this.#options;
+    if (this.#isRescued(record)) return;
+    if (store.writtenOffset >= this.#lastEndOffset) this.#written = new Map(this.#rescued);
+    this.#lastEndOffset = store.append(retry, "state").endOffset;
+    this.#rescued.set(queueOf(record), record.queueOffset);
   }
+
+  #isRescued(record: MessageRecord): boolean {
+    return record.queueOffset <= (this.#rescued.get(queueOf(record)) ?? -1);
+  }
+}
+
+function queueOf({ topic, queueId }: MessageRecord): string {
+  return `${queueId}@${topic}`;
 }
 
 /** A full disk must be cleaned even if its oldest file can't be read. */

@@ -38,6 +38,9 @@ export interface LogExpiryOptions {
   beginDeletion: BeginDeletion;
 }
 
+/** Awaits long work that changes no queue and no log file, so that other tasks of the store can run meanwhile. */
+export type Aside = <T>(work: Promise<T>) => Promise<T>;
+
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
   readonly cleaner: Cleaner;
@@ -62,12 +65,21 @@ export class LogExpiry {
     return this.#isDeleting || !this.#queuesAreTrimmed;
   }
 
+  /** Rejects appends while the disk is full. */
+  checkDisk(): DiskCheck {
+    const { disk, refusal } = this.#options;
+    const state = disk.check();
+    const { isFull, refusedKinds, message } = state;
+    if (isFull && refusal.now === undefined) logger.error("{message}", { message });
+    refusal.lackRoomFor(refusedKinds, message);
+    return state;
+  }
+
   /** Called periodically. @throws I/O errors */
-  round = async (): Promise<void> => {
-    const { disk, clock, deletePauseMs, derived, refusal, limits } = this.#options;
+  round = async (aside: Aside = (work) => work): Promise<void> => {
+    const { clock, deletePauseMs, derived, refusal, limits } = this.#options;
     const { log, beginDeletion, keepsOldFiles, keepOldestFile } = this.#options;
-    let state = disk.check();
-    this.#refuseIfFull(state);
+    let state = this.checkDisk();
     if (this.isPaused) return;
     // Inodes or a quota can be used up while the disk has bytes left.
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
@@ -89,11 +101,11 @@ export class LogExpiry {
       if (!log.lacksOldestFile && keepsOldFiles()) {
         // The tier may be waiting to delete, and would then never take the file.
         await endDeletion();
-        await keepOldestFile();
+        await aside(keepOldestFile());
       }
       deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
       deletion.isEarly ||= isEarly;
-      const onDeleted = await this.watcher(log.minOffset + log.fileBytes);
+      const onDeleted = await aside(this.watcher(log.minOffset + log.fileBytes, state.isFull || hasNoRoom));
       tellWatcher = () => onDeleted(isEarly);
     };
     this.#isDeleting = true;
@@ -112,7 +124,7 @@ export class LogExpiry {
         this.#reportIfNotUploaded();
         await sleep(clock, deletePauseMs);
         // Stop deleting unexpired files as soon as there is enough space.
-        state = disk.check();
+        state = this.checkDisk();
       }
     } finally {
       this.#isDeleting = false;
@@ -126,12 +138,6 @@ export class LogExpiry {
     logger.error("the log file that ends at {minOffset} is deleted, and may be missing from tiered storage", {
       minOffset,
     });
-  }
-
-  #refuseIfFull({ isFull, refusedKinds, message }: DiskCheck): void {
-    const { refusal } = this.#options;
-    if (isFull && refusal.now === undefined) logger.error("{message}", { message });
-    refusal.lackRoomFor(refusedKinds, message);
   }
 
   /**

@@ -88,6 +88,36 @@ test("a retry for which the disk has no room keeps its log file", () =>
     assert.equal(await copies.storedCount("%RETRY%kept"), 1);
   }));
 
+test("a retry whose write fails keeps its log file, and is stored once", () =>
+  Site.with(async (site) => {
+    const { broker, copies, fill } = await open(site);
+    await copies.create("kept", "--retention", "365d");
+    await copies.sendBack("kept", ["a", "b"], LONG_LEVEL);
+    const isDeleted = await fill();
+    let failureCount = 0;
+    broker.disk.lacksSpaceFor = (bytes) => bytes.includes("%RETRY%kept") && ++failureCount === 1;
+    broker.disk.usedPercent = 97;
+    await until(isDeleted);
+    assert.ok(failureCount > 1);
+    assert.deepEqual(await copies.pull(2, "kept"), ["kept a", "kept b"]);
+    assert.equal(await copies.storedCount("%RETRY%kept"), 2);
+  }));
+
+test("with tiered storage, a disk without room for a retry frees itself and counts the loss", () =>
+  Site.with(async (site) => {
+    const bucket = join(site.directory, "bucket");
+    mkdirSync(bucket);
+    const { broker, copies, fill } = await open(site, `tieredStoreUrl=${bucket}`);
+    await copies.create("orders");
+    await copies.sendBack("orders", ["a"], LONG_LEVEL);
+    const isDeleted = await fill();
+    broker.disk.usedPercent = 100;
+    await until(isDeleted);
+    broker.disk.usedPercent = 10;
+    await eventually(async () => (await losses(broker)).length > 0);
+    assert.deepEqual(await losses(broker), ["consumer_group orders: 1"]);
+  }));
+
 test("only the timed and half messages that still wait count as lost", () =>
   Site.with(async (site) => {
     const keys = [
