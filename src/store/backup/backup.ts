@@ -97,7 +97,7 @@ class Backup {
     // Later than any earlier backup, even if the clock was set back.
     const timeMs = Math.max(Date.now(), (this.#previous?.timeMs ?? 0) + 1);
     const layout = readLayout(reader, directory, logDirectories);
-    const overview = await readOverview(reader, layout);
+    const overview = await readOverview(reader, layout, broker === "dead");
     const { logEnd, newest } = overview;
     const segments = layout.log.files.filter(({ start }) => start < logEnd);
     const lastLink = () => newest && this.#linkAt(segments, newest.physicalOffset);

@@ -8,7 +8,7 @@ import { openView } from "./batch_queue_view.ts";
 import { readCheckpoint } from "./checkpoint_view.ts";
 import { IndexView } from "./index_view.ts";
 import type { StoreLayout } from "./layout.ts";
-import { recordAt } from "./log_facts.ts";
+import { fileBefore, recordAt } from "./log_facts.ts";
 import { walkLog } from "./log_walk.ts";
 import type { StoreReader } from "./reader.ts";
 
@@ -44,8 +44,12 @@ export interface Overview {
 
 const BLOCK_ENTRIES = 1;
 
-/** @throws I/O errors */
-export async function readOverview(reader: StoreReader, layout: StoreLayout): Promise<Overview> {
+/** @param hasCrashed the log then ends where recovery will end it. @throws I/O errors */
+export async function readOverview(
+  reader: StoreReader,
+  layout: StoreLayout,
+  hasCrashed = false,
+): Promise<Overview> {
   const { log } = layout;
   const logStart = log.files[0]?.start ?? 0;
   const queues: QueueOverview[] = [];
@@ -61,7 +65,10 @@ export async function readOverview(reader: StoreReader, layout: StoreLayout): Pr
     }
     await setImmediate();
   }
-  const end = await findEnd(reader, layout, newest);
+  const checkpoint = readCheckpoint(reader, layout.directory).values;
+  const end = hasCrashed
+    ? await findEndAfterCrash(reader, layout, checkpoint?.physicMsgTimestampMs ?? 0)
+    : await findEnd(reader, layout, newest);
   return {
     logStart,
     logEnd: end.offset,
@@ -69,7 +76,7 @@ export async function readOverview(reader: StoreReader, layout: StoreLayout): Pr
     newest: end.lastOffset === undefined ? undefined : markAt(reader, layout, end.lastOffset),
     queues,
     index: readIndex(reader, layout),
-    checkpoint: readCheckpoint(reader, layout.directory).values,
+    checkpoint,
   };
 }
 
@@ -95,6 +102,34 @@ async function findEnd(
     },
   });
   return { offset: end.offset, lastOffset };
+}
+
+/** A power cut can leave whole records behind a hole. The log ends at the first hole that no flushed record follows. */
+async function findEndAfterCrash(
+  reader: StoreReader,
+  { log }: StoreLayout,
+  flushedMs: number,
+): Promise<{ offset: number; lastOffset: number | undefined }> {
+  const startOffset = fileBefore(reader, log, flushedMs) ?? 0;
+  let lastOffset: number | undefined;
+  let holeOffset: number | undefined;
+  const end = await walkLog({ reader, log, startOffset, checkBodyCrc: true }, {
+    damage({ offset }) {
+      holeOffset ??= offset;
+    },
+    record({ physicalOffset, storeTimestampMs }, _bytes, _at, defect) {
+      if (defect !== undefined) return true;
+      if (holeOffset !== undefined && storeTimestampMs > flushedMs) return false;
+      holeOffset = undefined;
+      lastOffset = physicalOffset;
+      return true;
+    },
+    async pause() {
+      await setImmediate();
+      return true;
+    },
+  });
+  return { offset: holeOffset ?? end.offset, lastOffset };
 }
 
 function markAt(reader: StoreReader, { log }: StoreLayout, physicalOffset: number): MessageMark | undefined {
