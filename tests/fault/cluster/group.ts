@@ -38,7 +38,12 @@ export class Group {
       servedMs: new Map(),
     }));
     for (const reader of this.readers) {
-      world.model.subscribed(reader, { topic: TOPIC, startsAtFirst: true, isOrdered: mode === "ordered" });
+      world.model.subscribed(reader, {
+        topic: TOPIC,
+        startsAtFirst: true,
+        isOrdered: mode === "ordered",
+        movesRetries: mode === "pull",
+      });
     }
   }
 

@@ -35,6 +35,8 @@ export interface Reading {
   /** Otherwise it is owed only what is sent from now on. */
   readonly startsAtFirst?: boolean;
   readonly isOrdered?: boolean;
+  /** If a set does not take a failed message back, the client sends its retry to any set. */
+  readonly movesRetries?: boolean;
 }
 
 /** What an operator was told that a command would drop. */
@@ -61,7 +63,10 @@ class Reader {
   forbiddenFromId = Infinity;
   /** Messages before this id may come again. */
   repeatsBeforeId = 0;
+  readonly delivered = new Set<number>();
   readonly consumed = new Set<number>();
+  /** Their retries may have been on a set that was restored. */
+  readonly givenUp = new Set<number>();
   readonly confirmedMs = new Map<number, number>();
   deadLetters = new Set<number>();
   readonly everDead = new Set<number>();
@@ -178,6 +183,7 @@ export class Model {
   delivered(name: string, id: number): void {
     const reader = this.#reader(name);
     const message = this.#messages[id];
+    reader.delivered.add(id);
     if (!reader.reading.isOrdered) return;
     for (const earlier of this.#messages) {
       if (precedes(earlier, message) && !reader.consumed.has(earlier.id)) {
@@ -241,6 +247,10 @@ export class Model {
     }
     for (const reader of this.#readers.values()) {
       reader.repeatsBeforeId = Math.max(reader.repeatsBeforeId, this.#messages.length);
+      if (!reader.reading.movesRetries) continue;
+      for (const id of reader.delivered) {
+        if (this.#messages[id].place?.broker !== broker) reader.givenUp.add(id);
+      }
     }
   }
 
@@ -300,10 +310,10 @@ export class Model {
   }
 
   /** Whether the message has expired, lies in a dropped range, or was never owed. */
-  #isWaived({ firstId, endId, drops }: Reader, message: Message): boolean {
+  #isWaived({ firstId, endId, drops, givenUp }: Reader, message: Message): boolean {
     const { id, sentMs, ttlMs = Infinity, place } = message;
     const lifeMs = Math.min(ttlMs, this.#retentionMs(message));
-    if (id < firstId || id >= endId || message.isGivenUp) return true;
+    if (id < firstId || id >= endId || message.isGivenUp || givenUp.has(id)) return true;
     if (this.#nowMs() >= sentMs + lifeMs - 2 * this.skewMs) return true;
     // The producer of a delayed or transactional message does not learn its place.
     // A recreated topic or a restored set uses the offsets of a range again.

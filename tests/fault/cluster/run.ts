@@ -7,6 +7,7 @@ import { onBrokenInvariant } from "../../../src/base/invariant.ts";
 import { clientConnections } from "../../../src/base/os/descriptors.ts";
 import { SeededRandom } from "../../harness/seeded_random.ts";
 import type { Violation } from "./model.ts";
+import { LOG_HAS_EXPIRED, resynchronize } from "./features/days_away.ts";
 import type { Plan } from "./plan.ts";
 import { Producers, TOPIC } from "./producers.ts";
 import { sleep } from "./runtime/process.ts";
@@ -37,7 +38,9 @@ export async function watchErrors(showsLogs: boolean): Promise<void> {
   const sink = ({ message, properties: { error } }: LogRecord) => {
     const { running } = Scheduler;
     if (running === undefined || running.isDead) return;
-    if (showsLogs) current!.tell(`    ${running.name}: ${message.join("")}`);
+    const text = message.join("");
+    if (showsLogs) current!.tell(`    ${running.name}: ${text}`);
+    if (LOG_HAS_EXPIRED.test(text)) resynchronize(current!, running.name);
     if (error instanceof Error && /^(Type|Range|Reference)Error$/.test(error.name)) {
       current!.onError(running, error);
     }

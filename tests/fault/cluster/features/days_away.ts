@@ -42,3 +42,21 @@ function fillLogFiles(world: World): Promise<unknown> {
   });
   return sleep(1000);
 }
+
+/** What a member logs whose master has deleted the part of the log that it needs. */
+export const LOG_HAS_EXPIRED =
+  /(there would be a gap|is left on both|\)\. To resynchronize).* move its store away/;
+
+/** The operator does as that line says. */
+export function resynchronize(world: World, name: string): void {
+  const machine = world.servers.brokers.find((one) => one.name === name)!;
+  const { process } = machine;
+  if (!world.has("days away")) return;
+  world.operator.process.post(() => {
+    if (machine.process !== process) return;
+    world.tell(`${name} was away for longer than the log is kept, and starts with an empty store`);
+    process?.kill();
+    machine.files.kill();
+    machine.files = machine.newDisk();
+  });
+}

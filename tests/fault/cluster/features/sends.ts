@@ -41,8 +41,10 @@ const dedup: Feature = {
   chance: 0.25,
   act(world, random) {
     const producers = world.the(Producers);
-    // The days may pass between two attempts, and outlast the window. A restore forgets what a mirror has copied.
-    const mayBeStoredTwice = world.has("days away") || (world.has("backups") && world.has("mirror"));
+    // The days may pass between two attempts, and outlast the window.
+    // A mirror's target keeps what its source forgets.
+    const forgets = world.has("backups") || world.has("recreated topics");
+    const mayBeStoredTwice = world.has("days away") || (forgets && world.has("mirror"));
     const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
