@@ -60,6 +60,8 @@ async function requireHealth(world: World): Promise<void> {
       name === group && world.model.deadLettersOf(readers[0]).length > 0
     );
   await requireSoon(world, "doctor", async () => {
+    // A duplicate, or a message whose send failed, can become a dead letter after nothing is owed any more.
+    for (const group of world.groups) await group.listDeadLetters();
     cluster.forget();
     const problem = (await clusterHealth(cluster)).findings.find(({ state, code, values }) =>
       state === "problem" && !(code === "deadLettersGrow" && hasDeadLetters(values.group))
