@@ -45,6 +45,7 @@ interface CachedHeader {
 }
 
 export class SignedSends {
+  readonly #control: AccessControl;
   readonly #rights: FastRights;
   readonly #names = new KnownNames(MAX_NAMES);
   readonly #cache: (CachedHeader | undefined)[] = new Array(SLOTS).fill(undefined);
@@ -52,6 +53,7 @@ export class SignedSends {
   readonly #missCounts = new Uint32Array(SLOTS);
 
   constructor(control: AccessControl) {
+    this.#control = control;
     this.#rights = new FastRights(control);
   }
 
@@ -61,6 +63,7 @@ export class SignedSends {
   }
 
   admits(request: FastRequest): boolean {
+    if (this.#control.isSuspended) return false;
     const slot = slotOf(request);
     const cached = this.#cache[slot];
     if (cached === undefined || !fits(cached, request)) return this.#admitsNew(request, slot);
