@@ -2,6 +2,7 @@
 /** What a connection has been allowed on a fast path opens nothing else to it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Admission } from "../../src/access/admission.ts";
 import { quotaUsesFromJson } from "../../src/protocol/bodies/quotas.ts";
 import { parseJson } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
@@ -44,6 +45,7 @@ function withConnection(
       const { shortCount } = connection;
       const { code } = await broker.ask(request, connection);
       if (code === ResponseCode.NO_PERMISSION) return "refused";
+      if (code === ResponseCode.SERVICE_NOT_AVAILABLE) return "unavailable";
       return connection.shortCount > shortCount ? "fast" : "ordinary";
     }, broker);
   });
@@ -103,6 +105,21 @@ test("a change of rules or password applies to the next pull of an open connecti
     assert.deepEqual([await again(), await again("another")], ["refused", "fast"]);
     await broker.asRoot(RequestCode.AUTH_DELETE_ACL, { subject: "User:alice", resource: "Group:billing" });
     assert.equal(await again("another"), "refused");
+  }));
+
+test("a remembered right ends as soon as the broker's users may be outdated", () =>
+  withConnection([], async (ask) => {
+    const askBoth =
+      async () => [await ask(signed("alice", send("orders"))), await ask(signed("alice", ORDERS))];
+    for (let round = 0; round < 3; round++) await askBoth();
+    assert.deepEqual(await askBoth(), ["fast", "fast"]);
+    const original = Object.getOwnPropertyDescriptor(Admission.prototype, "obstacle")!;
+    Object.defineProperty(Admission.prototype, "obstacle", { get: () => "out of touch" });
+    try {
+      assert.deepEqual(await askBoth(), ["unavailable", "unavailable"]);
+    } finally {
+      Object.defineProperty(Admission.prototype, "obstacle", original);
+    }
   }));
 
 test("a white list lets no wrong signature through a fast path", () =>
