@@ -5,6 +5,7 @@ import { electMember, livingMaster, steppedDownAgoMs } from "../../../admin/brok
 import { describeError } from "../../../admin/checks/sentences.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { forgetBroker } from "../../../admin/missing_brokers.ts";
+import { printable } from "../../../base/text/printable.ts";
 import type { Replica, ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
 import {
   type Ailment,
@@ -26,6 +27,11 @@ const RETRY_MS = 2000;
 
 /** Called after each look that finds something missing. @returns true if it has acted, and the wait begins anew */
 export type OnWait = (reason: string) => Promise<boolean> | void;
+
+/** The progress line of a wait, which fits a terminal of 80 columns. */
+export function waitingLine(reason: string): string {
+  return `Waiting: ${printable(reason)}`.slice(0, 78);
+}
 
 export class RunningCluster {
   /** @param stop ends every wait with its reason */

@@ -2,12 +2,11 @@
 /** Restarts the servers of a running cluster one at a time, each only while all others serve. */
 import { setTimeout } from "node:timers/promises";
 import { messageOf } from "../../../base/message_of.ts";
-import { printable } from "../../../base/text/printable.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { type Scope, WHOLE_CLUSTER } from "./ailments.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import type { Fleet } from "./fleet.ts";
-import { type OnWait, RunningCluster } from "./readiness.ts";
+import { type OnWait, RunningCluster, waitingLine } from "./readiness.ts";
 import { type Server, titleOf } from "./servers.ts";
 import type { Site } from "./site.ts";
 
@@ -44,7 +43,7 @@ export class Rollout {
     const { showProgress } = this.#fleet.surroundings;
     try {
       await wait((reason) => {
-        showProgress?.(`Waiting: ${printable(reason)}`.slice(0, 78));
+        showProgress?.(waitingLine(reason));
         return act?.();
       });
     } catch (cause) {

@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { localEtcd } from "../../../../src/cli/admin/deployment/programs.ts";
-import { RunningCluster } from "../../../../src/cli/admin/deployment/readiness.ts";
+import { type OnWait, RunningCluster } from "../../../../src/cli/admin/deployment/readiness.ts";
 import type { Surroundings } from "../../../../src/cli/command/command.ts";
 import { until } from "../../../harness/until.ts";
 import { freePort } from "../../../interop/ports.ts";
@@ -39,6 +39,7 @@ class Trial {
   err = "";
   master = "a";
   readonly moves: string[] = [];
+  readonly progress: string[] = [];
   readonly #world: World;
   readonly #journal: string;
   readonly #stop = Promise.withResolvers<void>();
@@ -65,7 +66,8 @@ class Trial {
     const { execPath } = process;
     process.execPath = join(bin, "etcd");
     const undos = [
-      replace(RunningCluster, "untilWhole", async function (this: RunningCluster) {
+      replace(RunningCluster, "untilWhole", async function (this: RunningCluster, onWait: OnWait) {
+        onWait("broker-a on a: its catalog is frozen");
         await until(() => this.stop.aborted || hasStarted());
         this.stop.throwIfAborted();
       }),
@@ -78,6 +80,7 @@ class Trial {
       environment: { HOME: home, PATH: `${bin}:/usr/bin:/bin`, JOURNAL: this.#journal, FAILING: failing },
       print: (text) => void (this.out += text),
       complain: (text) => void (this.err += text),
+      showProgress: (text) => void this.progress.push(text),
       stopRequested: this.#stop.promise,
     }).finally(() => undos.forEach((undo) => undo()));
     return status;
@@ -140,6 +143,7 @@ onEmptyHosts(
     const interrupted = new Trial(world);
     interrupted.stop();
     assert.deepEqual([await interrupted.run(args, { isWhole: false }), interrupted.err], [0, ""]);
+    assert.deepEqual(interrupted.progress, ["Waiting: broker-a on a: its catalog is frozen", ""]);
     assert.doesNotMatch(failed.out + interrupted.out, /ready/);
   },
 );
