@@ -42,6 +42,8 @@ export const WORKLOADS: readonly Workload[] = [
   send("1x1", 1, 1),
   send("1x64", 1, 64),
   send("8x64", 8, 64),
+  { ...send("8x64-ttl", 8, 64), properties: { TTL_MS: "3600000" } },
+  { ...send("8x64-group", 8, 64), properties: { __SHARDINGKEY: "customer" } },
   send("64x1", 64, 1),
   send("1000x1", 1000, 1),
   { ...send("8x64-1KiB", 8, 64), bodyBytes: 1024 },
@@ -112,12 +114,12 @@ export function describe(workload: Workload): string {
     }, ${connections} connections, ${size}`;
   }
   if (kind === "e2e") return `end to end at ${rate} msgs/s, ${size}`;
-  if (rate !== undefined) {
-    const asked = Object.entries(properties).map(([name, value]) => `${name}=${value}`).join(", ");
-    return `${asked === "" ? "plain" : asked}, at ${rate} msgs/s, ${size}`;
-  }
+  const asked = Object.entries(properties).map(([name, value]) => `${name}=${value}`);
+  if (rate !== undefined) return `${asked.join(", ") || "plain"}, at ${rate} msgs/s, ${size}`;
   const messages = batch === 1
     ? size
     : `batches of ${batch} × ${size}${workload.wholeBatches ? " kept whole" : ""}`;
-  return `${connections} × ${window}, ${messages}${flush === "SYNC_FLUSH" ? ", SYNC_FLUSH" : ""}`;
+  return [`${connections} × ${window}`, messages, ...asked, ...flush === "SYNC_FLUSH" ? [flush] : []].join(
+    ", ",
+  );
 }
