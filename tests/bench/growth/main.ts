@@ -13,7 +13,7 @@ import { type Job, JOBS } from "./jobs.ts";
 import { Site } from "./site.ts";
 
 const IDLE = "idle-cluster";
-const IDLE_SETTLE_MS = 180_000;
+const IDLE_SETTLE_MS = 300_000;
 
 const HELP = `deno task bench:growth [options]
 
