@@ -168,6 +168,7 @@ export class Gate implements Guard {
   }
 
   admitsFast(request: FastRequest): boolean {
+    if (this.#control.isSuspended) return false;
     const { pull } = request;
     return pull === undefined ? this.#sends.admits(request) : this.#pulls.admits(request, pull);
   }

@@ -23,14 +23,12 @@ interface Permit {
 }
 
 export class SignedPulls {
-  readonly #control: AccessControl;
   readonly #rights: FastRights;
   readonly #needs: NeedsTable;
   /** By connection and topic. */
   #permits = new WeakMap<FastPeer, Map<string, Permit>>();
 
   constructor(control: AccessControl, needs: NeedsTable) {
-    this.#control = control;
     this.#rights = new FastRights(control);
     this.#needs = needs;
   }
@@ -43,7 +41,7 @@ export class SignedPulls {
   admits(request: FastRequest, pull: PullScan): boolean {
     const { username, query: { topic, consumerGroup, sysFlag } } = pull;
     const layout = pull.signedLayout();
-    if (username === undefined || layout === undefined || this.#control.isSuspended) return false;
+    if (username === undefined || layout === undefined) return false;
     let permit = this.#permits.get(request.peer)?.get(topic);
     if (
       permit?.code !== request.code || permit.username !== username ||

@@ -45,7 +45,6 @@ interface CachedHeader {
 }
 
 export class SignedSends {
-  readonly #control: AccessControl;
   readonly #rights: FastRights;
   readonly #names = new KnownNames(MAX_NAMES);
   readonly #cache: (CachedHeader | undefined)[] = new Array(SLOTS).fill(undefined);
@@ -53,7 +52,6 @@ export class SignedSends {
   readonly #missCounts = new Uint32Array(SLOTS);
 
   constructor(control: AccessControl) {
-    this.#control = control;
     this.#rights = new FastRights(control);
   }
 
@@ -63,7 +61,6 @@ export class SignedSends {
   }
 
   admits(request: FastRequest): boolean {
-    if (this.#control.isSuspended) return false;
     const slot = slotOf(request);
     const cached = this.#cache[slot];
     if (cached === undefined || !fits(cached, request)) return this.#admitsNew(request, slot);
