@@ -7,6 +7,7 @@ import type { Cluster } from "../../../admin/cluster.ts";
 import { forgetBroker } from "../../../admin/missing_brokers.ts";
 import { printable } from "../../../base/text/printable.ts";
 import type { Replica, ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
+import type { Surroundings } from "../../command/command.ts";
 import {
   type Ailment,
   ailmentsOf,
@@ -28,9 +29,20 @@ const RETRY_MS = 2000;
 /** Called after each look that finds something missing. @returns true if it has acted, and the wait begins anew */
 export type OnWait = (reason: string) => Promise<boolean> | void;
 
-/** The progress line of a wait, which fits a terminal of 80 columns. */
-export function waitingLine(reason: string): string {
-  return `Waiting: ${printable(reason)}`.slice(0, 78);
+/** Shows the reason for a wait on one line, for as long as the wait lasts. @param act see `OnWait` */
+export async function showWait(
+  { showProgress }: Pick<Surroundings, "showProgress">,
+  wait: (onWait: OnWait) => Promise<void>,
+  act?: () => Promise<boolean>,
+): Promise<void> {
+  try {
+    await wait((reason) => {
+      showProgress?.(`Waiting: ${printable(reason)}`.slice(0, 78));
+      return act?.();
+    });
+  } finally {
+    showProgress?.("");
+  }
 }
 
 export class RunningCluster {

@@ -6,7 +6,7 @@ import type { Cluster } from "../../../admin/cluster.ts";
 import { type Scope, WHOLE_CLUSTER } from "./ailments.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import type { Fleet } from "./fleet.ts";
-import { type OnWait, RunningCluster, waitingLine } from "./readiness.ts";
+import { type OnWait, RunningCluster, showWait } from "./readiness.ts";
 import { type Server, titleOf } from "./servers.ts";
 import type { Site } from "./site.ts";
 
@@ -40,18 +40,12 @@ export class Rollout {
 
   /** Shows the progress of a wait. @param act see `OnWait` */
   async wait(wait: (onWait: OnWait) => Promise<void>, act?: () => Promise<boolean>): Promise<void> {
-    const { showProgress } = this.#fleet.surroundings;
     try {
-      await wait((reason) => {
-        showProgress?.(waitingLine(reason));
-        return act?.();
-      });
+      await showWait(this.#fleet.surroundings, wait, act);
     } catch (cause) {
       this.running.stop.throwIfAborted();
       const units = `rmq-${this.running.site.description.name}.*`;
       throw new Error(`${messageOf(cause)}\nSee \`journalctl -u '${units}'\` on that host.`, { cause });
-    } finally {
-      showProgress?.("");
     }
   }
 

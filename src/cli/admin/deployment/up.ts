@@ -15,7 +15,7 @@ import { hasOwnEtcd, portsOf, readDescription } from "./description.ts";
 import { ETCD_ENVIRONMENT, withEtcdTimerSlack } from "./etcd_process.ts";
 import { generate, writeGenerated } from "./generate.ts";
 import { ETCD_PACKAGES, localEtcd } from "./programs.ts";
-import { RunningCluster, waitingLine } from "./readiness.ts";
+import { RunningCluster, showWait } from "./readiness.ts";
 import { argumentsOf, type Server, serversOf, titleOf } from "./servers.ts";
 import { localSite, type Site } from "./site.ts";
 
@@ -91,10 +91,7 @@ async function runServers(site: Site, out: Output, surroundings: Surroundings): 
     }
     await asAdministrator(site, async (cluster) => {
       const running = new RunningCluster(site, cluster, PATIENCE_MS, stop.signal);
-      const { showProgress } = surroundings;
-      await running.untilWhole((reason) => showProgress?.(waitingLine(reason))).finally(() =>
-        showProgress?.("")
-      );
+      await showWait(surroundings, (onWait) => running.untilWhole(onWait));
       for (const set of site.description.sets) {
         if (await running.masterOf(set) !== set.hosts[0]) await running.moveMaster(set, set.hosts[0]);
       }
