@@ -187,7 +187,8 @@ export const SEARCH_JOBS: readonly Job[] = [
     shortSize: 5000,
     async prepare(site, size) {
       let connect = await site.startBroker(TABLES, LARGE_INDEX);
-      await createTopic(connect());
+      // The clock runs while a stop flushes the log.
+      await createTopic(connect(), "T", { "+dedup.window": "1h" });
       const first = await send(connect(), keyed("K", "once"));
       await sendMany(connect(), size, () => ({ topic: TOPIC, body: "x".repeat(1000) }));
       await site.restartBroker();
