@@ -57,16 +57,18 @@ export function startMember(
 ): string | undefined {
   const { topics, offsets, cursors, members } = options;
   const { topicName: topic } = config;
+  // This may read the journal, and so find members and offsets that the saved table lacks.
+  const { isWritable } = cursors;
   const member = members.join(request.consumerGroup, request.receiver);
   const { group, name } = member;
   if (offsets.queuesOf(name, topic) === undefined) {
-    if (!cursors.isWritable) return undefined;
+    if (!isWritable) return undefined;
     startInTopic(options, config, member, request, sentMs);
   }
   for (const retryTopic of popRetryTopicsOf(topic, group)) {
     const retryConfig = topics.get(retryTopic);
     if (retryConfig === undefined || offsets.queuesOf(name, retryTopic) !== undefined) continue;
-    if (!cursors.isWritable) return undefined;
+    if (!isWritable) return undefined;
     startInRetries(options, retryConfig, group, topic);
   }
   return name;
