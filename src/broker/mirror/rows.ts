@@ -5,6 +5,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Link, LinkName, Stream } from "../../protocol/bodies/mirror.ts";
+import { MalformedError } from "../../protocol/header.ts";
 import type { WaitingTest } from "../../protocol/message/handed_over.ts";
 import { MIRROR_STATE_TOPIC } from "../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -44,6 +45,7 @@ export class MirrorRows {
   readonly #journal: StateJournal;
   #links = new Map<number, LinkState>();
   #isDamaged = false;
+  #hasFailed = false;
 
   constructor(options: Omit<StateJournalOptions, "topic" | "owner">) {
     const owner = { snapshot: () => this.#snapshot(), onAppended() {}, onLost() {} };
@@ -57,9 +59,11 @@ export class MirrorRows {
     try {
       this.all();
     } catch (error) {
-      this.#isDamaged = true;
-      logger.error("the positions of mirrors can't be read: {error}", { error });
+      // An I/O error may pass.
+      this.#isDamaged = error instanceof MalformedError;
+      if (!this.#hasFailed) logger.error("the positions of mirrors can't be read: {error}", { error });
     }
+    this.#hasFailed = !journal.isOpen;
     return journal.isOpen;
   }
 

@@ -146,6 +146,7 @@ export class PopConsumption {
       store,
       durability: options.durability,
       offsets: options.offsets,
+      watch: options.unreadable.watch(),
       isSlave: options.isSlave,
       isControlled: controllerMode,
       onOpened: (isTrusted) => {

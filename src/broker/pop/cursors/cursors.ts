@@ -11,13 +11,12 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { ByteGate } from "../../../base/loop/byte_gate.ts";
-import type { Clock } from "../../../base/loop/clock.ts";
+import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { isMemberName } from "../../../protocol/broadcast.ts";
 import { MalformedError } from "../../../protocol/header.ts";
 import { DELIVERY_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
-import { isMediumError } from "../../../store/files/files.ts";
 import type { CurrentRefusal } from "../../../store/log/refusal.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { StoredHost } from "../../../store/types.ts";
@@ -26,6 +25,7 @@ import type { EntryWriter } from "../../state/journal_entries.ts";
 import { asResponseError } from "../../durability/put_outcome.ts";
 import type { ServiceStore } from "../../durability/service_store.ts";
 import { StateJournal } from "../../state/state_journal.ts";
+import type { PlaceWatch } from "../../state/unreadable_places.ts";
 import type { ConsumerOffsets, OffsetMoves } from "../../offsets/consumer_offsets.ts";
 import { NO_OFFSET, type PopProgress } from "../../offsets/offset_table.ts";
 import { WHOLE_MARK } from "../../offsets/table_mark.ts";
@@ -55,6 +55,13 @@ const MAX_UNDELIVERED_BYTES = 4_194_304;
 const IDLE_MS = 600_000;
 /** A token further ahead than this is from before the clock was set back. */
 const MAX_TOKEN_LEAD_MS = 1000;
+const REREAD_MS = 1000;
+const JOURNAL = {
+  what: "the state of popping groups",
+  of: DELIVERY_TOPIC,
+  at: 0,
+  consequence: "popping groups resume at their consumer offsets",
+};
 
 export interface CursorsOptions {
   readonly clock: Clock;
@@ -65,6 +72,8 @@ export interface CursorsOptions {
   readonly store: Pick<ServiceStore, "flush" | "flushedOffset" | "onWatermark">;
   readonly durability: Pick<Durability, "when">;
   readonly offsets: ConsumerOffsets;
+  /** Decides when a journal that can't be read is given up. */
+  readonly watch: PlaceWatch;
   /** A slave has cursors only between `start` and `stop`, while it acts as master. */
   readonly isSlave: boolean;
   readonly isControlled: boolean;
@@ -87,6 +96,8 @@ export class Cursors implements OffsetMoves {
   #state: "UNREAD" | "OPEN" | "LOST" | "STOPPED";
   /** Pending while the mark is being saved. Never rejects. */
   #marking: Promise<void> | undefined;
+  /** Set during the pause after a failed read of the journal. */
+  #rereading: Timer | undefined;
   #minToken = 0;
   #removalCount = 0;
 
@@ -124,6 +135,8 @@ export class Cursors implements OffsetMoves {
     const wasOpen = this.#state === "OPEN";
     if (this.#journal.isOpen) this.#journal.append();
     this.#state = "STOPPED";
+    this.#rereading?.cancel();
+    this.#rereading = undefined;
     this.#journal.close();
     // The store logs a failed flush, and the floors then stay behind.
     if (wasOpen && this.#floors.count > 0) await this.#options.store.flush().catch(() => {});
@@ -495,14 +508,18 @@ export class Cursors implements OffsetMoves {
   #tryOpen(): boolean {
     if (this.#state === "OPEN" || this.#state === "STOPPED") return this.#state === "OPEN";
     if (this.#state === "LOST" && this.#refusal !== undefined) return false;
-    if (!this.#journal.isReadable) return false;
-    const { log, offsets, isSlave, onOpened } = this.#options;
+    if (!this.#journal.isReadable || this.#rereading !== undefined) return false;
+    const { clock, log, offsets, isSlave, onOpened } = this.#options;
     this.#state = "UNREAD";
     let lastBatchOffset: number | undefined;
     try {
       lastBatchOffset = this.#replay();
     } catch (error) {
       logger.error("the state of popping groups can't be read, will retry: {error}", { error });
+      this.#rereading = clock.after(REREAD_MS, () => {
+        this.#rereading = undefined;
+        this.#tryOpen();
+      });
       return false;
     }
     const areReadable = [...this.all()].every((cursor) => areCopiesReadable(log, cursor));
@@ -523,7 +540,7 @@ export class Cursors implements OffsetMoves {
    * @throws I/O errors that may pass
    */
   #replay(): number | undefined {
-    const { clock, offsets } = this.#options;
+    const { clock, offsets, watch } = this.#options;
     this.#table.clear();
     if (offsets.mark === undefined) {
       if (this.#journal.isUnused) return undefined;
@@ -536,11 +553,9 @@ export class Cursors implements OffsetMoves {
       return replay.lastBatchOffset;
     } catch (error) {
       this.#table.clear();
-      if (!(error instanceof MalformedError) && !isMediumError(error)) throw error;
-      logger.warn("{topic}: {error}; popping groups resume at their consumer offsets", {
-        topic: DELIVERY_TOPIC,
-        error,
-      });
+      if (error instanceof MalformedError) {
+        logger.warn(`{topic}: {error}; ${JOURNAL.consequence}`, { topic: DELIVERY_TOPIC, error });
+      } else if (!watch.givesUp(JOURNAL, error)) throw error;
       return undefined;
     }
   }

@@ -44,6 +44,7 @@ async function unstarted(setting: Setting = {}) {
     isSlave,
     isControlled,
     log: store,
+    watch: parts.unreadable.watch(),
     storeHost: hostAddress("10.1.2.3", 10911),
     durability: outcome === undefined
       ? parts.durability
@@ -286,6 +287,7 @@ test("a journal that can't be read yet refuses changes, and later yields only to
   assert.deepEqual([...offsets.mark!], ["0@T@reset", "@@deleted", "0@T@pulling", "0@T@skipping"]);
   assert.deepEqual(world.openings, []);
   fault.remove();
+  world.clock.advance(1000);
   assert.equal(cursors.isWritable, true);
   assert.deepEqual(groups.map(world.pending), [undefined, undefined, undefined, undefined, [1]]);
   await world.stored();
@@ -553,13 +555,27 @@ test("a store that is shutting down lets pops wait, and copies that can't be rea
   store.refusalOf = refusalOf;
 });
 
-test("a journal on a bad sector is given up with a warning, and groups resume at their offsets", async () => {
+test("a journal outlasts a disk that fails for less than a minute", async () => {
   await using world = await unstarted(await leftBy(({ hold }) => hold([1])));
   const fault = world.files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: Infinity });
-  assert.match(
-    (await logged(() => world.cursors.start())).join(),
-    /popping groups resume at their consumer offsets/,
-  );
+  await logged(() => {
+    world.cursors.start();
+    world.clock.advance(59_000);
+  });
+  assert.equal(world.cursors.isWritable, false);
+  fault.remove();
+  world.clock.advance(1000);
+  assert.deepEqual([world.openings, world.pending(), world.cursors.nextOf("T", "G", 0)], [[true], [1], 4]);
+});
+
+test("a journal on a bad sector is given up after a minute, and groups resume at their offsets", async () => {
+  await using world = await unstarted(await leftBy(({ hold }) => hold([1])));
+  const fault = world.files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: Infinity });
+  const lines = await logged(() => {
+    world.cursors.start();
+    world.clock.advance(60_000);
+  });
+  assert.match(lines.join(), /popping groups resume at their consumer offsets/);
   fault.remove();
   assert.deepEqual([world.cursors.isWritable, world.pending(), world.cursors.nextOf("T", "G", 0)], [
     true,
