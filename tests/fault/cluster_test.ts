@@ -46,6 +46,11 @@ const FORMER_FAILURES = {
   "a new group misses none of the first messages": ["latecomer", 9],
   "a share loses nothing while its master restarts": ["two sets,mqtt,clean share,restarts", 7],
   "a master that was frozen publishes no stale will": ["two sets,mqtt,wills,freezes", 4],
+  "members and open transactions outlast a set that is down for days": [
+    "two sets,controlled sets,long retention,sends,transactions,hot keys,time to live,pulling,popping," +
+    "broadcasting,restarts,power cuts,freezes,slow disks,days away,skips,more queues,added set",
+    700150,
+  ],
   "one crash makes no dead letter on a second set": [
     "two sets,access control,sends,popping,latecomer,blame,catalog",
     37,

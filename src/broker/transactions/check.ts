@@ -89,6 +89,8 @@ export class TransactionCheck {
   #endPause: (() => void) | undefined;
   #round: Promise<void> | undefined;
   #isStopped = false;
+  /** By the monotonic clock. */
+  #startMs = -Infinity;
   /** The end of the half queue in the last round. */
   #lastEnd = 0;
   /** Early rounds check the half messages before this log offset; undefined once they are over. */
@@ -105,6 +107,7 @@ export class TransactionCheck {
   }
 
   start(): void {
+    this.#startMs = this.#options.clock.monotonicMs();
     const logEnd = this.#options.store.maxPhysicalOffset;
     if (logEnd > 0) this.#earlyEnd = logEnd;
     this.#schedule();
@@ -250,7 +253,9 @@ export class TransactionCheck {
       }
       const half = this.#halfAt(offset, record);
       const hasProducer = (group: string) => producers.hasProducer(group);
-      const verdict = half && judge(half, clock.nowMs(), settings, hasProducer, offset >= this.#lastEnd);
+      const servedMs = clock.monotonicMs() - this.#startMs;
+      const isNew = offset >= this.#lastEnd;
+      const verdict = half && judge(half, clock.nowMs(), settings, hasProducer, isNew, servedMs);
       if (verdict === "YOUNG") {
         isOver = true;
         break;
@@ -258,6 +263,7 @@ export class TransactionCheck {
       const wait = () => this.#wait(half!, waiting, settings);
       if (verdict === "ASK") isOver = !await this.#check(half!, wait, inFlight);
       else if (verdict === "GIVE_UP") track(inFlight, this.#giveUp(half!));
+      else if (verdict === "RENEW") this.#renew(half!, wait, inFlight);
       else if (verdict === "WAIT") this.#letWait(half!, wait, isCrowded, inFlight);
       if (!isOver) waiting.end = offset + 1;
     }
@@ -385,8 +391,14 @@ export class TransactionCheck {
 
   /** Leaves a half message waiting, or renews it if it holds back progress or its log file may expire. */
   #letWait(half: Half, wait: () => void, isCrowded: boolean, inFlight: Promise<unknown>[]): void {
-    const { queueOffset, physicalOffset } = half.record;
-    if (!isCrowded && !isNearStart(this.#extent(), physicalOffset)) return wait();
+    if (isCrowded || isNearStart(this.#extent(), half.record.physicalOffset)) {
+      this.#renew(half, wait, inFlight);
+    } else wait();
+  }
+
+  /** Stores a half message again, and counts no check. */
+  #renew(half: Half, wait: () => void, inFlight: Promise<unknown>[]): void {
+    const { queueOffset } = half.record;
     const renewed = this.#options.transactions.renew(queueOffset, toRenewed(half, checkTimesOf(half)));
     track(
       inFlight,

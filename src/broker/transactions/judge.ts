@@ -13,15 +13,19 @@ export type CheckSettings = Pick<
  * - `YOUNG`: not due, and neither are later ones;
  * - `WAIT`: can't be checked now, but later ones may be due;
  * - `ASK`: check with a producer of its group;
+ * - `RENEW`: store it again unchecked, because its log file has expired while the broker was down;
  * - `GIVE_UP`: checked too often, or older than the log retention.
  */
-export type Verdict = "YOUNG" | "WAIT" | "ASK" | "GIVE_UP";
+export type Verdict = "YOUNG" | "WAIT" | "ASK" | "RENEW" | "GIVE_UP";
 
 const HOUR_MS = 3_600_000;
+/** After a start, producers have this long to return before a transaction is given up for its age. */
+const RETURN_MS = HOUR_MS;
 
 /**
  * @param isNew true if stored since the last round. After the clock is set back, this is the only clue to the
  * age of a message with a future timestamp.
+ * @param servedMs how long the broker has checked transactions
  */
 export function judge(
   half: Half,
@@ -29,12 +33,15 @@ export function judge(
   settings: CheckSettings,
   hasProducer: (group: string) => boolean,
   isNew = false,
+  servedMs = Infinity,
 ): Verdict {
   if (checkTimesOf(half) >= Math.max(1, settings.transactionCheckMax)) return "GIVE_UP";
   const isOnline = hasProducer(half.producerGroup);
   // Don't give up on a connected producer because of the born time: its clock may be days behind.
   const oldestMs = isOnline ? half.record.storeTimestampMs : bornMsOf(half);
-  if (nowMs - oldestMs > settings.fileReservedHours * HOUR_MS) return "GIVE_UP";
+  const keptFromMs = nowMs - settings.fileReservedHours * HOUR_MS;
+  if (oldestMs < keptFromMs && servedMs >= RETURN_MS) return "GIVE_UP";
+  if (half.record.storeTimestampMs < keptFromMs) return "RENEW";
   const immunityMs = immunityMsOf(half);
   const sinceMs = timeoutStartMs(half, nowMs);
   const isFuture = sinceMs > nowMs;

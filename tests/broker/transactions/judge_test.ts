@@ -42,6 +42,15 @@ test("a half message is given up after the last check, or after the log retentio
   assert.equal(judge(half(72 * 3_600_000 + 1), NOW_MS, SETTINGS, () => false), "GIVE_UP");
 });
 
+test("after a long outage, producers have an hour to return", () => {
+  const expiredMs = 72 * 3_600_000 + 1;
+  const after = (servedMs: number, isOnline: boolean, storedAgeMs: number) =>
+    judge(half(expiredMs, {}, storedAgeMs), NOW_MS, SETTINGS, () => isOnline, false, servedMs);
+  assert.deepEqual([after(0, false, expiredMs), after(0, true, expiredMs)], ["RENEW", "RENEW"]);
+  assert.deepEqual([after(3_599_999, false, 9000), after(3_599_999, true, 9000)], ["WAIT", "ASK"]);
+  assert.equal(after(3_600_000, false, 9000), "GIVE_UP");
+});
+
 test("every half message is checked at least once", () => {
   const settings = { ...SETTINGS, transactionCheckMax: 0 };
   assert.equal(judge(half(1000), NOW_MS, settings, () => true), "YOUNG");
