@@ -132,7 +132,7 @@ export async function returnToService(options: MasterReturnOptions): Promise<voi
 
 /** Requires a source for the log that an earlier start found missing; its offsets must not be reused. */
 function requireMissingLog(
-  { lacking, store, brokerName }: MasterReturnOptions,
+  { lacking, store, brokerName, slaveCount = 0 }: MasterReturnOptions,
   slaves: readonly AskedSlave[],
 ): void {
   const known = lacking.beyond(store.maxPhysicalOffset);
@@ -143,6 +143,15 @@ function requireMissingLog(
     log.maxOffset >= known.endOffset &&
     (!wasMaster || address === known.slave || log.maxOffset > known.asMasterFrom);
   if (slaves.some(hasIt)) return;
+  // That slave has lost its unflushed tail since. One with less than this master may have been emptied by mistake.
+  const ownEnd = store.maxPhysicalOffset;
+  const isShortened = slaves.some(({ address, log }) => address === known.slave && log.maxOffset >= ownEnd);
+  if (isShortened && !wasMaster && !isEmpty(store) && slaves.length >= slaveCount) {
+    return logger.warn(
+      "slave {slave} had the log up to {endOffset} at the previous start, and no member has that range any more",
+      { slave: known.slave, endOffset: known.endOffset },
+    );
+  }
   const reason = wasMaster
     ? `${known.slave} was the master of ${brokerName} at the previous start and does not respond: it may ` +
       "have messages that are missing here"

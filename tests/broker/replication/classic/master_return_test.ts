@@ -874,6 +874,21 @@ test("a log that was another master's counts as found only at that broker, or at
   ], [true, false, false, true]);
 });
 
+test("a range that its only holder has lost too is not waited for", async () => {
+  const starts = async (ownEnd: number, slaveEnd: number, slaveCount = 1) => {
+    const { options, slaves } = master(ownEnd, { slaveCount });
+    options.lacking.note({ slave: SLAVE, endOffset: 1500, asMasterFrom: -1 });
+    slaves.set(SLAVE, { log: [0, slaveEnd] });
+    return await returnToService(options).then(() => true, () => false);
+  };
+  assert.deepEqual([await starts(1000, 1200), await starts(1000, 1000)], [true, true]);
+  assert.deepEqual(
+    [await starts(1000, 999), await starts(0, 0), await starts(1000, 1200, 2)],
+    [false, false, false],
+    "an emptied slave, an empty master, and a silent second slave",
+  );
+});
+
 test("a master that gives up its slaves' logs waits for none, and fetches no older keys", async () => {
   const { options, slaves } = master(1000, {
     givesUpSlaveLog: true,
