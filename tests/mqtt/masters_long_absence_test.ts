@@ -70,6 +70,23 @@ networkTest("a device returns to a session that it has begun during the partitio
   assert.deepEqual(await (await connect(b, "device", KEPT)).received(1), ["between"]);
 });
 
+networkTest("a device returns from a master that has joined during the outage", [], async (network) => {
+  const [a, b] = [await network.add("a"), await network.add("b")];
+  const first = await connect(a, "device", KEPT);
+  await first.subscribe("t");
+  await first.disconnect();
+  const publisher = await connect(b, "p");
+  await publisher.publish("t", "before");
+  await a.stop();
+  await publisher.publish("t", "between");
+  const c = await network.add("c");
+  const device = await connect(c, "device", KEPT);
+  await device.subscribe("t");
+  await network.restart(a);
+  assert.equal(await device.closed(), TAKEN_OVER);
+  assert.deepEqual(await (await connect(c, "device", KEPT)).received(2), ["before", "between"]);
+});
+
 networkTest("a provisional session stays one across a restart", NO_WAIT, async (network) => {
   const { a, b, device } = await splitSession(network);
   await device.disconnect();

@@ -26,6 +26,8 @@ export class PeerAnswers {
   readonly #host: MqttHost | undefined;
   readonly #source: LogSource;
   readonly #retainedPages = new RetainedPages();
+  /** Undefined until the MQTT server is loaded. */
+  #peers: State["peers"] | undefined;
 
   constructor(broker: Broker, run: BrokerRun, host: MqttHost | undefined) {
     this.#broker = broker;
@@ -43,7 +45,10 @@ export class PeerAnswers {
     }
     this.#requireSameEnforcement(question);
     // Reads must not wait for the sessions.
-    void this.#host?.state().then((state) => state?.peers.onAskedBy(question.from), () => {});
+    void this.#host?.state().then((state) => {
+      this.#peers = state?.peers;
+      this.#peers?.onAskedBy(question.from);
+    }, () => {});
     request.release();
     if (question.ask !== "read") {
       const answer = await this.#answerOf(question, await this.#host?.state());
@@ -52,7 +57,8 @@ export class PeerAnswers {
     const { records, ...read } = await this.#source.read(question);
     // A dry run may have begun while the read waited.
     this.#requireSameEnforcement(question);
-    const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined });
+    const masters = this.#peers?.all.filter(({ hasPort }) => hasPort).map(({ name }) => name);
+    const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined, masters });
     return { code: ResponseCode.SUCCESS, fields: { answer }, body: Buffer.concat(records) };
   }
 

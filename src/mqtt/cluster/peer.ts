@@ -70,6 +70,8 @@ export class Peer {
   fetchingRetained: Promise<void> | undefined;
   /** Undefined until a name server lists it. */
   address: string | undefined;
+  /** See `ReadAnswer.masters`. */
+  masters: readonly string[] = [];
   readonly #context: PeerContext;
   readonly #ownAddress: string;
   #isStopped = false;
@@ -216,6 +218,7 @@ export class Peer {
     this.#filtersVersion = undefined;
     this.#outdatedCount = 0;
     this.#knownFilters = answer.knownFilters;
+    this.masters = answer.masters ?? this.masters;
     if (store.refusal !== undefined) {
       // The messages wait there, and the other master is not absent for that.
       this.#onPresent();

@@ -27,6 +27,7 @@ export class Peers {
   #lastAbsenceMs = -Infinity;
   /** When a master was last forgotten. */
   #forgottenMs = 0;
+  #listedWithoutMaster: string[] = [];
 
   constructor(context: PeerContext, rows: Iterable<PeerRow>) {
     this.#context = context;
@@ -48,6 +49,13 @@ export class Peers {
 
   get all(): Peer[] {
     return [...this.#peers.values()];
+  }
+
+  /** The sets that others know, and that this master has never read: they were absent since it has joined. */
+  get unmet(): string[] {
+    const names = new Set([...this.#listedWithoutMaster, ...this.all.flatMap(({ masters }) => masters)]);
+    names.delete(this.#context.settings().brokerName);
+    return [...names].filter((name) => this.#peers.get(name)?.copier.row === undefined);
   }
 
   /** Call it once all filters are known. */
@@ -156,9 +164,11 @@ export class Peers {
     this.#secondsUntilListing = LIST_SECONDS;
     const { clusterName, brokerName, fileReservedHours } = settings();
     const names = new Set(clusterAddrTable.get(clusterName));
+    this.#listedWithoutMaster = [];
     for (const name of names) {
       const address = brokerAddrTable.get(name)?.brokerAddrs.get(MASTER_ID);
-      if (address !== undefined && name !== brokerName) this.#onListed(name, address);
+      if (address === undefined) this.#listedWithoutMaster.push(name);
+      else if (name !== brokerName) this.#onListed(name, address);
     }
     for (const peer of this.all) {
       const absentMs = clock.monotonicMs() - (peer.absentSinceMs ?? Infinity);

@@ -30,15 +30,10 @@ export class ProvisionalSessions {
   }
 
   /** Marks a session that has just begun. @param absent the masters that may have an older one */
-  begin(clientId: string, absent: readonly Peer[]): void {
+  begin(clientId: string, absent: readonly string[]): void {
     const { sessions } = this.#context;
     const session = sessions.table.get(clientId);
-    if (absent.length > 0 && session?.isKept) {
-      sessions.setAbsentOwners(
-        session,
-        absent.map(({ name }) => name),
-      );
-    }
+    if (absent.length > 0 && session?.isKept) sessions.setAbsentOwners(session, absent);
   }
 
   /**

@@ -84,6 +84,8 @@ export interface ReadAnswer {
   readonly hasMoreRetained?: boolean | undefined;
   /** Since 0.3.0. The asking master's filters that are known here. */
   readonly knownFilters?: FilterListPosition | undefined;
+  /** Since 0.3.0. The other masters with an MQTT port that are known here, also absent ones. */
+  readonly masters?: readonly string[] | undefined;
 }
 
 /** A session or a share, each of which lives on one master. */

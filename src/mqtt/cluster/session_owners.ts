@@ -39,8 +39,8 @@ export interface SessionOwnersContext extends Pick<Broker, "settings" | "clock">
 export interface SearchResult {
   /** The master that has it, or is about to create it. */
   readonly owner?: Peer | undefined;
-  /** The masters that have not answered. */
-  readonly absent?: readonly Peer[];
+  /** The names of the masters that have not answered, or could not be asked. */
+  readonly absent?: readonly string[];
   /** One of those that is still waited for. */
   readonly awaited?: Peer | undefined;
 }
@@ -86,7 +86,9 @@ export class SessionOwners {
         const awaited = absent.find((peer) =>
           this.isAwaited(peer) && (key.startsWith("share") || peer.clients.mayHave(nameOf(key)))
         );
-        return use({ owner, absent, awaited });
+        const answered = asked.filter((peer) => !absent.includes(peer));
+        const unmet = peers.unmet.filter((name) => !answered.some((peer) => peer.name === name));
+        return use({ owner, absent: [...new Set([...absent.map(({ name }) => name), ...unmet])], awaited });
       }
     } finally {
       searches.delete(search);
@@ -184,6 +186,10 @@ export class SessionOwners {
       const [, rank, user, connectedMs] = this.#rankedKeyOf(key) ?? [];
       // No user ends the session of another.
       if (rank === undefined || user !== otherUser) return false;
+      // It is compared once this master has reached the other one.
+      if (key.startsWith("session") && this.#sessionOf(nameOf(key))!.absentOwners?.includes(master)) {
+        return false;
+      }
       // A connection that its client has abandoned may still seem open.
       const lead = connectedMs && otherConnectedMs ? connectedMs - otherConnectedMs : rank - otherRank;
       const staysHere = lead === 0 ? this.#goesBefore(master) : lead > 0;

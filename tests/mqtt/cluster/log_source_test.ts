@@ -180,7 +180,7 @@ function newAnswers(state?: object) {
   const host = state &&
     {
       address: "b:1883",
-      state: async () => ({ ...broker, peers: { onAskedBy() {}, catchUp() {} }, ...state }),
+      state: async () => ({ ...broker, peers: { all: [], onAskedBy() {}, catchUp() {} }, ...state }),
     };
   const answers = new PeerAnswers(broker as never, run, host as never);
   const ask = async (question: object) => {
@@ -382,6 +382,7 @@ test("a master with a port passes each question on, and catches up before it say
   const { note, taken } = recorder();
   const { ask } = newAnswers({
     peers: {
+      all: [],
       onAskedBy: (name: string) => note("asked by", name),
       catchUp: () => turns(1).then(() => note("caught up")),
     },

@@ -58,6 +58,7 @@ function newOwners() {
     provisionalSessions,
     peers: {
       all: [c, a],
+      unmet: [],
       catchUp: async () => {},
       named: (name: string) => [a, c].find((one) => one.name === name),
     },
@@ -75,7 +76,7 @@ function newOwners() {
     const results: SearchResult[] = [];
     await owners.find(key, (found) => results.push(found));
     const [{ owner, absent = [], awaited }] = results;
-    return [owner?.name, absent.map(({ name }) => name).join(), awaited?.name];
+    return [owner?.name, absent.join(), awaited?.name];
   };
   return { owners, provisionalSessions, restoration, a, c, table, shares, clock, add, client, find, taken };
 }
@@ -226,7 +227,7 @@ test("a provisional session ends, with its will, only if the older one has all t
   const settled = async (own: object, answer: unknown) => {
     const { provisionalSessions, owners, a, c, add, client, taken } = newOwners();
     const session = add({ will: {}, client: client(5), ...own });
-    provisionalSessions.begin("x", [a, c] as never);
+    provisionalSessions.begin("x", ["a", "c"]);
     a.answers.moved = answer instanceof Error ? answer : [answer];
     c.isDown = true;
     const silent = await owners.compareWithAll([KEY]);
@@ -278,7 +279,7 @@ test("a provisional session ends, with its will, only if the older one has all t
 test("only a kept session that began while a master was absent is provisional", () => {
   const { provisionalSessions, a, add } = newOwners();
   const [clean, kept] = [add({ isKept: false }), add({}, "y")];
-  provisionalSessions.begin("x", [a] as never);
+  provisionalSessions.begin("x", ["a"]);
   provisionalSessions.begin("y", []);
   assert.deepEqual([clean.absentOwners, kept.absentOwners, provisionalSessions.settle(a as never, [kept])], [
     undefined,
@@ -330,7 +331,7 @@ test("a provisional session is settled before any comparison, whichever master a
   ];
   for (const compare of comparisons) {
     const [session] = ["x", "y"].map((clientId) => add({}, clientId));
-    provisionalSessions.begin("x", [a] as never);
+    provisionalSessions.begin("x", ["a"]);
     await compare();
     assert.deepEqual([taken()[0], session.absentOwners], ["a moved", []]);
   }
