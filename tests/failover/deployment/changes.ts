@@ -227,9 +227,16 @@ export async function addSet(life: Life): Promise<void> {
     rmSync(life.machines.pathOn(host, `${ODD}/prod/broker-b`), { recursive: true, force: true });
   }
   await life.folder.init("--brokers-per-host", "2");
-  await life.succeeds("deploy");
+  const output = await life.succeeds("deploy");
   assert.doesNotMatch(await life.rmq("topic", "route", "audit"), /broker-b/);
   await life.rmq("topic", "spread", "broker-b", "orders", "--yes");
+  // The timer of the removed set may not have fired in its short life.
+  if (/broker-b has no new backup/.test(output)) {
+    assert.match(output, /are of another log[^]*--new-log broker-b/);
+    await life.fails(/--new-log broker-b/, "backup");
+  }
+  await life.fails(/cluster.yml has no set broker-z/, "backup", "--new-log", "broker-z");
+  await life.succeeds("backup", "--new-log", "broker-b");
   await life.restartShop();
 }
 

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Backs up all sets of a cluster, and restores them onto empty hosts. */
-import { messageOf } from "../../../base/message_of.ts";
 import { printable } from "../../../base/text/printable.ts";
 import { parseMoment } from "../../../base/text/time_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
@@ -20,6 +19,7 @@ import { isDeployed, type Survey } from "./host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "./journal.ts";
 import { rolloutOn } from "./rollout.ts";
 import { type Server, serversOf, titleOf } from "./servers.ts";
+import { backUpSet } from "./set_backup.ts";
 import { type Site, storeOf } from "./site.ts";
 import { onEach, sshOptions } from "./ssh.ts";
 import { backupAccessOf } from "./units.ts";
@@ -34,35 +34,33 @@ export const backupCommand = adminCommand({
     "failed. See docs/operate/cluster.md.",
   isLocal: true,
   operands: [folderOperand],
-  options: { ...dryRunOption, ...sshOptions },
+  options: {
+    "new-log": { value: "SET", help: "Back up this set even if its location holds a former set's backups" },
+    ...dryRunOption,
+    ...sshOptions,
+  },
   examples: [["cluster backup prod", "Back up before a risky change"]],
   run: ({ given, operands: [folder], out, surroundings }) =>
     withFleet({ given: { ...given, wait: undefined, yes: true }, out, surroundings }, async (fleet) => {
       const described = withBackups(folder);
       const { site } = described;
+      const newLog = given["new-log"];
+      if (newLog !== undefined && !site.description.sets.some(({ name }) => name === newLog)) {
+        throw new UsageError(`cluster.yml has no set ${printable(newLog)}.`);
+      }
       const survey = await surveyCurrent(fleet, described);
       const brokers = serversOf(site).filter(({ set, host }) => set && survey.states.has(host));
       const problems: string[] = [];
       for (const broker of brokers) {
-        if (!await fleet.host(site, broker.host).hasFailedBackup(broker)) continue;
+        if (broker.name === newLog || !await fleet.host(site, broker.host).hasFailedBackup(broker)) continue;
         problems.push(`the last scheduled backup of ${titleOf(broker)} has failed.`);
       }
       await asAdministrator(site, async (cluster) => {
         const { running } = rolloutOn(fleet, site, cluster, {});
+        const common = { hosts: new Set(survey.states.keys()), isDryRun: given["dry-run"] };
         for (const set of site.description.sets) {
-          try {
-            const host = await running.masterOf(set);
-            const master = brokers.find((one) => one.name === set.name && one.host === host);
-            if (master === undefined) throw new Error("its master is down.");
-            const { location, backupArguments } = backupAccessOf(site, master)!;
-            await out.line(`${titleOf(master)}: back up to ${location}`);
-            if (given["dry-run"]) continue;
-            const printed = await fleet.host(site, master.host).runWithBackups(master, backupArguments);
-            await out.line(`  ${printable(printed.trim())}`);
-          } catch (error) {
-            fleet.stop.throwIfAborted();
-            problems.push(`${set.name} has no new backup: ${messageOf(error)}`);
-          }
+          const problem = await backUpSet(fleet, running, set, { ...common, isNewLog: set.name === newLog });
+          if (problem !== undefined) problems.push(problem);
         }
       });
       if (problems.length > 0) throw new Error(problems.join("\n"));

@@ -36,6 +36,7 @@ import {
 import { type Rollout, rolloutOn } from "./rollout.ts";
 import { ADMIN_SECRET } from "./secrets.ts";
 import { configFileOf, isAmong, type Server, titleOf } from "./servers.ts";
+import { backUpSet } from "./set_backup.ts";
 import { addressAt, hostsSite, type Site } from "./site.ts";
 import { onEach } from "./ssh.ts";
 import { ETCD_JOINED, unitNameOf } from "./units.ts";
@@ -156,6 +157,7 @@ export class Deployment {
         if (this.options.acceptsLoss && hasFailover(site.description)) await this.#recoverAfterLoss(rollout);
         if (resetsAccounts) await deleteFormerInnerUsers(running);
         await running.withRetries(() => this.#leaveParcels(cluster, revision));
+        if (site.description.backup !== undefined) await this.#backUpNewSets(rollout);
       },
     );
     await onEach(this.plan.hosts, (plan) => this.#schedule(plan));
@@ -228,6 +230,16 @@ export class Deployment {
       `the catalog goes on with the copy of ${source}, which may lack the last changes. ` +
         "Repeat every recent deletion of a user or rule.",
     );
+  }
+
+  /** A set that takes the name of a removed one finds its location in use, and its timer would fail unnoticed. */
+  async #backUpNewSets({ running }: Rollout): Promise<void> {
+    const hosts = new Set(this.plan.hosts.map(({ name }) => name));
+    for (const set of running.site.description.sets) {
+      if (!this.#userCopy.targets.some(({ name }) => name === set.name)) continue;
+      const problem = await backUpSet(this.fleet, running, set, { hosts });
+      if (problem !== undefined) this.fleet.warn(problem);
+    }
   }
 
   /** Call once the other hosts serve with the same change. Also deletes the parcels that no host needs. */
