@@ -72,7 +72,7 @@ class Reader {
   readonly everDead = new Set<number>();
   readonly drops: (Preview & { beforeId: number })[] = [];
   /** Each is legal only if the earlier message turns out to have been put aside. */
-  readonly overtakings: [earlier: Message, later: Message][] = [];
+  overtakings: [earlier: Message, later: Message][] = [];
 
   constructor(readonly name: string, readonly reading: Reading, public firstId: number) {}
 }
@@ -247,6 +247,10 @@ export class Model {
     }
     for (const reader of this.#readers.values()) {
       reader.repeatsBeforeId = Math.max(reader.repeatsBeforeId, this.#messages.length);
+      // A message that has failed may have been a dead letter, which nobody can list any more.
+      reader.overtakings = reader.overtakings.filter(([{ id, place }]) =>
+        place?.broker !== broker || !reader.delivered.has(id)
+      );
       if (!reader.reading.movesRetries) continue;
       for (const id of reader.delivered) {
         if (this.#messages[id].place?.broker !== broker) reader.givenUp.add(id);
