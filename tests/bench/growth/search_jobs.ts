@@ -118,6 +118,7 @@ export const SEARCH_JOBS: readonly Job[] = [
     unit: "dead letters",
     size: 100_000,
     shortSize: 1000,
+    rounds: 50,
     async prepare(site, size) {
       const queue = await withLetters(site, size);
       const select = (choice: LetterChoice) => selectedIds(queue, choice);
