@@ -11,6 +11,8 @@ import { ANY_GROUP } from "./groups.ts";
 
 /** Offsets are committed periodically, and duplicates may still wait for a retry. */
 const AGREEMENT_MS = 150_000;
+/** The longest delay of a retry, and the half minute until it is moved. */
+const MOVE_MS = 45_000;
 
 /** @param objection says what is wrong, or returns undefined */
 async function requireSoon(
@@ -77,6 +79,8 @@ export const TOOLS: Feature[] = [{
   excludes: ["short retention"],
   async audit(world, random) {
     const { groups, model } = world;
+    // A duplicate or an expired retry of the former mode may still be on its way to the group.
+    if (world.has("mode switches")) await sleep(MOVE_MS);
     await requireLags(world);
     // A loss to the retention stays a problem for a day.
     if (!world.has("days away")) await requireHealth(world);
