@@ -9,14 +9,14 @@ import type { Popped, PopQuery } from "./popped.ts";
  */
 export function deliverWhenStored<R>(
   cursors: Cursors,
-  { group, popTimeMs }: PopQuery,
+  { group, popTimeMs, invisibleMs }: PopQuery,
   { leased, records, byteCount }: Popped,
   call: Call<R>,
   result: R,
 ): void {
   call.pace?.count(records);
   cursors.undelivered.enter(byteCount);
-  cursors.whenStored(false, (error) => {
+  cursors.whenLeased(invisibleMs, (error) => {
     cursors.undelivered.leave(byteCount);
     if (error === undefined) return call.answer(result);
     for (const { topic, queueId, offsets } of cursors.isWritable ? leased : []) {

@@ -56,6 +56,8 @@ const IDLE_MS = 600_000;
 /** A token further ahead than this is from before the clock was set back. */
 const MAX_TOKEN_LEAD_MS = 1000;
 const REREAD_MS = 1000;
+/** A slow disk must not keep all messages from a consumer with very short leases. */
+const MIN_STALL_MS = 5000;
 const JOURNAL = {
   what: "the state of popping groups",
   of: DELIVERY_TOPIC,
@@ -366,6 +368,17 @@ export class Cursors implements OffsetMoves {
       if (outcome !== "STORED") settle(this.#errorOf(outcome, isFinal));
       else if (this.#marking === undefined) settle(undefined);
       else void this.#marking.then(() => settle(undefined));
+    });
+  }
+
+  /** Like `whenStored`, for new leases. A master that has stood still until they ended may have a successor. */
+  whenLeased(leaseMs: number, settle: (error: unknown) => void): void {
+    const { clock, isControlled } = this.#options;
+    if (!isControlled) return this.whenStored(false, settle);
+    const endMs = clock.monotonicMs() + Math.max(leaseMs, MIN_STALL_MS);
+    this.whenStored(false, (error) => {
+      if (error !== undefined || clock.monotonicMs() < endMs) return settle(error);
+      settle(new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, "the lease has ended already; try again"));
     });
   }
 

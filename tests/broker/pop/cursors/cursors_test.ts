@@ -555,6 +555,22 @@ test("a store that is shutting down lets pops wait, and copies that can't be rea
   store.refusalOf = refusalOf;
 });
 
+test("a controlled master that has stood still hands out no lease that has ended", async () => {
+  const cases: [isControlled: boolean, leaseMs: number, stillMs: number, isRefused: boolean][] = [
+    [true, 6000, 5999, false],
+    [true, 6000, 6000, true],
+    [true, 100, 4999, false],
+    [false, 6000, 60_000, false],
+  ];
+  for (const [isControlled, leaseMs, stillMs, isRefused] of cases) {
+    await using world = await started({ isControlled, outcome: "STORED" });
+    world.hold([1]);
+    const settled = new Promise((resolve) => world.cursors.whenLeased(leaseMs, resolve));
+    world.clock.advance(stillMs);
+    assert.equal(await settled !== undefined, isRefused, `${isControlled} ${leaseMs} ${stillMs}`);
+  }
+});
+
 test("a journal outlasts a disk that fails for less than a minute", async () => {
   await using world = await unstarted(await leftBy(({ hold }) => hold([1])));
   const fault = world.files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: Infinity });
