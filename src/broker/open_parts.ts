@@ -9,6 +9,7 @@ import { Catalog } from "./catalog/catalog.ts";
 import { noteStartSinceRestore, SetCopy } from "./catalog/set_copy.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
+import { firstWaitingOffset } from "./copies/first_waiting.ts";
 import { Leftovers } from "./copies/leftovers.ts";
 import { WaitingRescue } from "./copies/waiting_rescue.ts";
 import { openDedup } from "./dedup/open.ts";
@@ -123,6 +124,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     isHandedOver: (waiting): boolean => mirrors.isHandedOver(waiting),
   }, targets);
   store.keepDelayedFrom(() => delay.firstLogOffset());
+  store.keepWaitingFrom(() => firstWaitingOffset(store, timers, offsets));
   const transactionParts = {
     settings,
     files,

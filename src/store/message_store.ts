@@ -388,6 +388,11 @@ export class MessageStore extends StoreReads {
     this.#parts.firstDelayedOffset = logOffset;
   }
 
+  /** See `StoreParts.firstWaitingOffset`. */
+  keepWaitingFrom(logOffset: () => number): void {
+    this.#parts.firstWaitingOffset = logOffset;
+  }
+
   /** See `Cleaner.forcedLimit`. */
   limitForcedDeletion(limit: (uploadedOffset: number) => number): void {
     this.#parts.expiry.cleaner.forcedLimit = limit;

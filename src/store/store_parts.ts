@@ -59,6 +59,8 @@ export class StoreParts {
   wasAskedToAppend = false;
   /** Where the first message waits for its delay level. It may be a retry that must outlast the log. */
   firstDelayedOffset = () => Infinity;
+  /** Where the first timed or half message waits. After a long stop, its file expires before it can be copied. */
+  firstWaitingOffset = () => Infinity;
   readonly expiry: LogExpiry;
   readonly deletions = new Deletions();
   readonly disk: DiskSpace;
@@ -184,6 +186,7 @@ export class StoreParts {
       ...shared,
       keepFrom: () =>
         Math.min(this.compacted.keepFrom(), this.#keepsDelayed ? this.firstDelayedOffset() : Infinity),
+      waitingFrom: () => this.firstWaitingOffset(),
       derived: this.derived,
       disk: this.disk,
       limits: options,

@@ -51,6 +51,12 @@ const FORMER_FAILURES = {
     "broadcasting,restarts,power cuts,freezes,slow disks,days away,skips,more queues,added set",
     700150,
   ],
+  "timed messages outlast log files that expire at once": [
+    "two sets,controlled sets,async flush,long retention,sends,dedup,transactions,delays,popping,ordered," +
+    "broadcasting,consumer restarts,kills,freezes,partitions,broken connections,slow disks,disk errors," +
+    "days away,resets,added set",
+    1000341,
+  ],
   "one crash makes no dead letter on a second set": [
     "two sets,access control,sends,popping,latecomer,blame,catalog",
     37,

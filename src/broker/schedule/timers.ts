@@ -42,6 +42,8 @@ const PAUSE_MS = 500;
 const LAST_SLOT_MS = 3000;
 /** Slots kept empty so that the wheel does not wrap onto itself. */
 const BLANK_SLOTS = 60;
+/** A roll window begins when a message enters the wheel, a little after it was stored. */
+const ROLL_MARGIN_MS = 60_000;
 
 export interface TimersStore extends IntakeStore, MessageReaderStore {
   readonly minPhysicalOffset: number;
@@ -183,6 +185,13 @@ export class Timers {
     const progress = this.#wheel?.pending.checkpoint ?? this.#copy?.progress;
     if (progress === undefined) return 0;
     return Math.min(progress.queueOffset, this.#history.nextDueFrom(0, progress.readTimeMs));
+  }
+
+  /** Every message of the timer topic that was stored before this time is delivered or rolled; undefined if unknown. */
+  passedStoreTimeMs(): number | undefined {
+    const { settings, slotCount } = this.#options;
+    const deliveredUpToMs = this.#wheel?.deliveredUpToMs() ?? this.#copy?.progress?.readTimeMs;
+    return deliveredUpToMs && deliveredUpToMs - timerRollWindowMs(settings(), slotCount) - ROLL_MARGIN_MS;
   }
 
   /** Pending messages by due time, in non-cumulative buckets up to one day. */

@@ -27,6 +27,8 @@ export interface LogExpiryOptions {
   limits: CleanOptions;
   /** A log offset whose file stays even on a full disk: compacted topics or delays have yet to copy it. */
   keepFrom?: () => number;
+  /** A log offset whose file stays unless the disk is short of room. */
+  waitingFrom?: () => number;
   /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
   /** With tiered storage: files that end after this offset are not uploaded yet. */
@@ -114,7 +116,7 @@ export class LogExpiry {
         deleted < limits.deleteBatchMaxFiles &&
         await this.cleaner.deleteOne(
           state,
-          Math.min(this.#deletableOffset(state), this.#options.keepFrom?.() ?? Infinity),
+          Math.min(this.#deletableOffset(state), this.#keptOffset(state, hasNoRoom)),
           this.#options.uploadedOffset?.(),
           announce,
         )
@@ -131,6 +133,12 @@ export class LogExpiry {
       await endDeletion();
     }
   };
+
+  #keptOffset({ cleanForcibly, isFull }: DiskCheck, hasNoRoom: boolean): number {
+    const { log, keepFrom, waitingFrom } = this.#options;
+    const mustDelete = cleanForcibly || isFull || hasNoRoom || log.lacksOldestFile;
+    return Math.min(keepFrom?.() ?? Infinity, mustDelete ? Infinity : waitingFrom?.() ?? Infinity);
+  }
 
   #reportIfNotUploaded(): void {
     const { log: { minOffset }, uploadedOffset } = this.#options;

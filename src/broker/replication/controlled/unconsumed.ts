@@ -4,6 +4,7 @@ import { isDlqTopic } from "../../../protocol/message/retry_topic.ts";
 import { isLightName } from "../../../protocol/topic_name.ts";
 import { SCHEDULE_TOPIC } from "../../../store/dispatch/queue_tags.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
+import { logOffsetFrom } from "../../copies/first_waiting.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { Schedule } from "../../schedule/open.ts";
 import { TIMER_TOPIC } from "../../schedule/timer_request.ts";
@@ -26,8 +27,7 @@ export function firstNeededOffset(
   uploadedOffset: number,
 ): number {
   const placeOf = (topic: string, queueId: number, offset: number) =>
-    store.queueEntry(topic, queueId, Math.max(offset, store.minOffset(topic, queueId)))?.physicalOffset ??
-      Infinity;
+    logOffsetFrom(store, topic, queueId, offset);
   const mqttState = placeOf(MQTT_STATE_TOPIC, 0, 0);
   // The first record is gone, so sessions may be older than the whole log.
   if (mqttState < Infinity && store.minOffset(MQTT_STATE_TOPIC, 0) > 0) return 0;
