@@ -214,6 +214,7 @@ export async function moveCatalog(life: Life): Promise<void> {
   folder.edit("catalogSet", "broker-b");
   await ledger.withoutFailedSend(() => life.succeedsWhenRepeated(/^Restarting namesrv/, "deploy"));
   await hasOneCatalog(life, "broker-b");
+  await life.succeeds("backup", "--new-log", "broker-b");
 
   await life.rmq("broker", "drain", "broker-b", "--yes");
   await ledger.withoutFailedSend(() => life.succeeds("remove", "broker-b"));
@@ -230,11 +231,8 @@ export async function addSet(life: Life): Promise<void> {
   const output = await life.succeeds("deploy");
   assert.doesNotMatch(await life.rmq("topic", "route", "audit"), /broker-b/);
   await life.rmq("topic", "spread", "broker-b", "orders", "--yes");
-  // The timer of the removed set may not have fired in its short life.
-  if (/broker-b has no new backup/.test(output)) {
-    assert.match(output, /are of another log[^]*--new-log broker-b/);
-    await life.fails(/--new-log broker-b/, "backup");
-  }
+  assert.match(output, /broker-b has no new backup[^]*of another log[^]*--new-log broker-b/);
+  await life.fails(/--new-log broker-b/, "backup");
   await life.fails(/cluster.yml has no set broker-z/, "backup", "--new-log", "broker-z");
   await life.succeeds("backup", "--new-log", "broker-b");
   await life.restartShop();

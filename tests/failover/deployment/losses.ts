@@ -93,7 +93,10 @@ export async function loseTwoHosts(life: Life): Promise<void> {
 
 export async function loseSite(life: Life): Promise<void> {
   const { folder, machines, hosts } = life;
-  await until(() => readdirSync(join(machines.shared, "broker-a")).length > 0, PATIENCE_MS);
+  // `moveBackupsToS3` has waited for the timer itself.
+  if (readDescription(folder.path).backup?.endpoint === undefined) {
+    await until(() => readdirSync(join(machines.shared, "broker-a")).length > 0, PATIENCE_MS);
+  }
   await life.ledger.stop();
   await life.succeeds("backup");
   await life.fails(/Restore onto empty hosts/, "restore");

@@ -7,6 +7,9 @@ import { type Process, sleep } from "./runtime/process.ts";
 import { ROOT } from "./servers.ts";
 import type { World } from "./world.ts";
 
+/** The answer to a repeated creation. */
+export const EXISTS = /already exists|The user is existed/;
+
 /** Holds the password of every user. */
 export const PASSWORD_FILE = "/store/password";
 const MAX_TRIES = 100;
@@ -68,7 +71,7 @@ export class Operator {
 
   async define(command: string): Promise<void> {
     this.definitions.push(command);
-    await this.insist(command, /already exists/);
+    await this.insist(command, EXISTS);
   }
 
   /**

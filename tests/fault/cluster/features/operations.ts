@@ -2,6 +2,7 @@
 /** What an operator does to a running cluster. The model learns only what the commands show before they ask. */
 import type { SeededRandom } from "../../../harness/seeded_random.ts";
 import { type Feature, pick } from "../feature.ts";
+import { EXISTS } from "../operator.ts";
 import type { Group } from "../group.ts";
 import type { Preview } from "../model.ts";
 import { TOPIC } from "../producers.ts";
@@ -146,7 +147,7 @@ export const OPERATIONS: Feature[] = [
     // Groups come first, so that no consumer creates them with the default settings.
     const topicsLast = Object.groupBy(operator.definitions, (command) => String(command.startsWith("topic")));
     for (const command of [...topicsLast.false ?? [], ...topicsLast.true ?? []]) {
-      await operator.insist(`${command} --broker ${set}`, /already exists/);
+      await operator.insist(`${command} --broker ${set}`, EXISTS);
     }
   }),
 ];
