@@ -32,7 +32,7 @@ export async function startServer(
   make: "rmq" | "apache",
   directory: string,
   topics: readonly string[],
-): Promise<Server & Target & AsyncDisposable> {
+): Promise<Server & Target & AsyncDisposable & { brokerAddress: string }> {
   const nameServer = await startNameServer("rmq", await Workspace.create());
   const grpcServerPort = await freePort();
   const namesrvAddr = nameServer.address;
@@ -50,6 +50,7 @@ export async function startServer(
   const admin = adminPeer(remoting, `127.0.0.1:${broker.port}`, PATIENCE_MS);
   return {
     ...target,
+    brokerAddress: admin.address,
     ...serverAt(target, admin),
     logBytes: async () => Number((await runtimeInfo(admin)).get("commitLogMaxOffset")),
     async [Symbol.asyncDispose]() {
