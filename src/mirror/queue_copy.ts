@@ -27,6 +27,8 @@ const FITTING_SHARE = 0.8;
 const MAX_PULLS = 128;
 /** Bounds a batch, in memory and in a frame, when messages grow suddenly. */
 const MAX_BATCH_BYTES = 2 << 20;
+/** Also bounds what a producer whose clock is ahead makes the mirror copy twice. */
+const MAX_SKEW_MS = 60_000;
 
 export interface QueueCopyOptions {
   readonly source: AdminPeer;
@@ -244,8 +246,7 @@ export class QueueCopy {
       this.#isInDoubt = false;
       return;
     }
-    const isNew = async (offset: number) =>
-      ((await this.#recordFrom(offset)).record?.storeTimestampMs ?? 0) > knownMs;
+    const isNew = async (offset: number) => isLater((await this.#recordFrom(offset)).record, knownMs);
     // A new master may not show the end of its log yet, so a shorter queue alone proves nothing.
     if (!isReplaced && (maxOffset <= minOffset || !await isNew(maxOffset - 1))) {
       this.#shortEnd = maxOffset;
@@ -289,6 +290,13 @@ export class QueueCopy {
 
 /** The source has refused a read of one queue. Other queues go on. */
 class SourceRefusal extends Error {}
+
+/** The clock of a new or restored master may be behind that of the former one. Its producer's then tells. */
+function isLater(record: MessageRecord | undefined, timeMs: number): boolean {
+  if (record === undefined) return false;
+  const { storeTimestampMs, bornTimestampMs } = record;
+  return storeTimestampMs > timeMs || (bornTimestampMs > timeMs && storeTimestampMs > timeMs - MAX_SKEW_MS);
+}
 
 function lastReadOf({ queueOffset, bornTimestampMs, bodyCrc, storeTimestampMs }: MessageRecord): LastRead {
   return { offset: queueOffset, bornMs: bornTimestampMs, bodyCrc, storeMs: storeTimestampMs };

@@ -57,6 +57,11 @@ const FORMER_FAILURES = {
     "days away,resets,added set",
     1000341,
   ],
+  "a mirror copies the new messages of a restored source whose clock is behind": [
+    "two sets,async flush,sends,dedup,hot keys,failing handlers,hanging handlers,ordered,broadcasting," +
+    "consumer restarts,kills,broken connections,disk errors,wrong clocks,mode switches,backups,tools,mirror",
+    1100241,
+  ],
   "one crash makes no dead letter on a second set": [
     "two sets,access control,sends,popping,latecomer,blame,catalog",
     37,

@@ -42,9 +42,9 @@ const dedup: Feature = {
   act(world, random) {
     const producers = world.the(Producers);
     // The days may pass between two attempts, and outlast the window.
-    // A mirror's target keeps what its source forgets.
-    const forgets = world.has("backups") || world.has("recreated topics");
-    const mayBeStoredTwice = world.has("days away") || (forgets && world.has("mirror"));
+    // A recreated topic has forgotten the first attempt. A mirror's target keeps what a restored source forgets.
+    const mayBeStoredTwice = world.has("days away") || world.has("recreated topics") ||
+      (world.has("backups") && world.has("mirror"));
     const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
