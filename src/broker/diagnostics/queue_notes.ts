@@ -12,6 +12,8 @@ import type { MessageStore } from "../../store/message_store.ts";
 
 const SPAN_MESSAGES = 1024;
 const READ_COUNT = 32;
+/** The runtime searches a span for one number many times faster than a loop does. */
+const MAX_SEARCHED_SINGLY = 16;
 /** A request reads for this long. The next one goes on from there. */
 export const MAX_READ_MS = 1000;
 
@@ -69,7 +71,12 @@ export class QueueNotes {
   /** Yields, a span at a time and in order, the offsets of the messages that have one of these numbers. */
   *offsetsWith(wanted: ReadonlySet<number>): Generator<number[]> {
     const width = this.#options.columns.length;
+    const few = wanted.size <= MAX_SEARCHED_SINGLY ? [...wanted] : undefined;
     for (const { startOffset, firstOffset, endOffset, notes } of this.#spans) {
+      if (few?.every((note) => !notes.includes(note))) {
+        yield [];
+        continue;
+      }
       const offsets = new Set<number>();
       for (let at = (firstOffset - startOffset) * width; at < (endOffset - startOffset) * width; at++) {
         if (wanted.has(notes[at])) offsets.add(startOffset + Math.floor(at / width));
