@@ -26,8 +26,10 @@ import { PrivateQueue } from "./private_queue.ts";
 const VERSION = 1;
 const Flag = { FIRST: 1, LAST: 2 } as const;
 const MAX_PART_BYTES = 64 << 10;
-/** A snapshot is due when the records since the last one exceed both this and its size. */
+/** A snapshot is due when the records since the last one exceed both this and `SNAPSHOTS_OF_CHANGE` times its size. */
 const MIN_CHANGE_BYTES = 128 << 10;
+/** A waiting message takes one byte of a snapshot, which so costs far more to write than as many bytes of changes. */
+const SNAPSHOTS_OF_CHANGE = 4;
 
 /** Where and when a batch was appended. */
 export interface BatchPlace {
@@ -207,7 +209,7 @@ export class StateJournal {
   #snapshotIfDue(): void {
     const { store } = this.#options;
     const isDue = store.maxPhysicalOffset > this.#snapshotDueOffset ||
-      this.#changeBytes > Math.max(MIN_CHANGE_BYTES, this.#snapshotBytes);
+      this.#changeBytes > Math.max(MIN_CHANGE_BYTES, SNAPSHOTS_OF_CHANGE * this.#snapshotBytes);
     if (!isDue || !this.#isOpen || this.#isSnapshotting || store.refusalOf("state") !== undefined) return;
     this.#isSnapshotting = true;
     void this.#snapshot(this.#epoch);
