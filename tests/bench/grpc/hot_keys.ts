@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * `hot_keys.ts EXECUTABLE…`: what a receive with its ack costs each executable over gRPC, with one key and a backlog in
- * each queue, for a FIFO group and for an unordered one. The executables take turns.
+ * `hot_keys.ts [--group fifo|unordered] EXECUTABLE…`: what a receive with its ack costs each executable over gRPC,
+ * with one key and a backlog in each queue. The executables take turns.
  */
 import { Buffer } from "node:buffer";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { parseArgs } from "node:util";
 import { markdownTable } from "markdown-table";
 import { encodeProperties, Property } from "../../../src/protocol/message/properties.ts";
 import { encodeBatch } from "../../../src/protocol/batch_body.ts";
@@ -75,7 +76,10 @@ class Workers {
 
 const median = (values: number[]) => values.toSorted((a, b) => a - b)[values.length >> 1];
 
-const executables = process.argv.slice(2);
+const { values: { group: groups }, positionals: executables } = parseArgs({
+  options: { group: { type: "string", multiple: true, default: Object.keys(GROUPS) } },
+  allowPositionals: true,
+});
 const remoting = new RemotingClient();
 await using servers = new AsyncDisposableStack();
 const subjects = [];
@@ -99,7 +103,7 @@ for (const executable of executables) {
 }
 
 const rows = [["µs CPU per message", ...executables]];
-for (const group of Object.keys(GROUPS)) {
+for (const group of groups) {
   const runs = subjects.map(({ pid, client }) => ({
     pid,
     workers: new Workers(client, group),
