@@ -33,6 +33,7 @@ function newCursors() {
     undelivered,
     requireWritable: () => assert.ok(cursors.isWritable, "the disk is full"),
     whenStored: (_: boolean, settle: (error?: Error) => void) => waiting.push(settle),
+    whenLeased: (_: number, settle: (error?: Error) => void) => waiting.push(settle),
     find: table.find.bind(table),
     all: () => table.cursors(),
     ofGroup: (topic: string, group: string) => table.row(topic, group)?.cursors.values() ?? [],
