@@ -62,6 +62,8 @@ export class Peer {
   readonly clients: KnownClients;
   /** When the master became absent, by the monotonic clock; undefined while it answers. */
   absentSinceMs: number | undefined;
+  /** Whether this master has never compared its sessions with it. */
+  isNew: boolean;
   /** Whether the last attempt has failed. */
   isDown = false;
   /** Whether its host has refused the last connection, so that its process is not running. */
@@ -97,6 +99,7 @@ export class Peer {
   /** @param forgottenMs the other master may have been read up to this time, and forgotten */
   constructor(context: PeerContext, readonly name: string, row?: PeerRow, forgottenMs = 0) {
     this.#context = context;
+    this.isNew = row === undefined;
     this.#sinceMs = Math.max(context.subscribedSinceMs, forgottenMs);
     this.#ownAddress = formatAddress({
       host: context.settings().advertisedHost,
@@ -287,7 +290,9 @@ export class Peer {
     if (this.#isCompared || !this.hasPort) return;
     this.#isCompared = true;
     void this.clients.refresh();
-    this.#context.owners.onReached(this).catch(() => {
+    this.#context.owners.onReached(this).then(() => {
+      this.isNew = false;
+    }, () => {
       this.#isCompared = false;
     });
   }

@@ -42,7 +42,7 @@ export class ProvisionalSessions {
    * @returns undefined if none is provisional. Rejects if the master does not answer
    */
   settle(peer: Peer, sessions: readonly Session[]): Promise<void> | undefined {
-    const open = sessions.filter(({ absentOwners }) => absentOwners?.includes(peer.name));
+    const open = sessions.filter((session) => isProvisional(session, peer));
     return open.length === 0 ? undefined : this.#settle(peer, open);
   }
 
@@ -58,11 +58,9 @@ export class ProvisionalSessions {
     );
     open.forEach((session, index) => {
       const older = answers[index];
-      if (sessions.table.get(session.clientId) !== session || !session.absentOwners?.includes(peer.name)) {
-        return;
-      }
+      if (sessions.table.get(session.clientId) !== session || !isProvisional(session, peer)) return;
       if (older && mayReturnTo(new Set(decodeHashes(older)), session)) this.#end(session, peer.name);
-      else this.#makeOrdinary(session, peer.name);
+      else if (session.absentOwners?.includes(peer.name)) this.#makeOrdinary(session, peer.name);
     });
   }
 
@@ -88,12 +86,17 @@ export class ProvisionalSessions {
     const session = sessions.table.get(clientId);
     if (!session?.isKept || session.username !== username) return null;
     const leadMs = connectedMs - (session.connectedMs ?? 0);
-    const isProvisional = session.absentOwners?.includes(master);
-    if (leadMs < 0 || (isProvisional && leadMs === 0)) return null;
+    const awaitsMaster = session.absentOwners?.includes(master);
+    if (leadMs < 0 || ((awaitsMaster || session.mayHaveOlder) && leadMs === 0)) return null;
     // Both began while the masters were apart. This one must not end too.
-    if (isProvisional) this.#makeOrdinary(session, master);
+    if (awaitsMaster) this.#makeOrdinary(session, master);
     return sessions.awaitReturn(session) ? encodeHashes(subscriptionHashesOf(session)) : null;
   }
+}
+
+/** Whether the master may have an older session of the client. */
+function isProvisional({ absentOwners, mayHaveOlder, isKept }: Session, { name, isNew }: Peer): boolean {
+  return absentOwners?.includes(name) || (isNew && mayHaveOlder && isKept);
 }
 
 /** The older session repeats what the provisional one has delivered or received, which QoS 2 forbids. */

@@ -186,8 +186,9 @@ export class SessionOwners {
       const [, rank, user, connectedMs] = this.#rankedKeyOf(key) ?? [];
       // No user ends the session of another.
       if (rank === undefined || user !== otherUser) return false;
-      // It is compared once this master has reached the other one.
-      if (key.startsWith("session") && this.#sessionOf(nameOf(key))!.absentOwners?.includes(master)) {
+      // A provisional session is compared once this master has reached the other one.
+      const session = key.startsWith("session") ? this.#sessionOf(nameOf(key)) : undefined;
+      if (session?.absentOwners?.includes(master) || (peer === undefined && session?.mayHaveOlder)) {
         return false;
       }
       // A connection that its client has abandoned may still seem open.

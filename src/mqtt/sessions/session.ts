@@ -40,6 +40,8 @@ export class Session implements Subscriber, SessionDeliveries {
   wasInterrupted = false;
   /** Set while it is provisional: the masters that may have an older session of the client. */
   absentOwners: readonly string[] | undefined = undefined;
+  /** It has begun in this run, for a client that would have resumed one. A master that is not known yet may have that. */
+  mayHaveOlder = false;
   /** Whether the journal has a row of it. */
   isStored = false;
   /** The subscriptions, by the filter as the client wrote it. */

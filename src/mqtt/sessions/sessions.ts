@@ -85,6 +85,7 @@ export class Sessions {
     replaced?.client?.close(new MqttError("session_taken_over", "another connection uses the client id"));
     const old = this.#resumable(clientId, connect.isCleanStart);
     const session = old ?? new Session(clientId);
+    if (old === undefined) session.mayHaveOlder = !connect.isCleanStart;
     const isUnchanged = old?.expirySeconds === sessionExpirySeconds && old.username === username;
     this.table.set(clientId, session);
     this.#soon.delete(session);
