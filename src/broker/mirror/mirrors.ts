@@ -66,7 +66,7 @@ export class Mirrors {
     this.#isMaster = true;
     const { rows, clock } = this.#parts;
     rows.openIfUsed();
-    this.#timer = clock.every(REOPEN_MS, () => rows.openIfUsed());
+    this.#timer = clock.every(REOPEN_MS, () => rows.reopen());
   }
 
   stop(): void {

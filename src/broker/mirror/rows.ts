@@ -52,9 +52,15 @@ export class MirrorRows {
     this.#journal = new StateJournal({ ...options, topic: MIRROR_STATE_TOPIC, owner });
   }
 
-  /** @returns whether the journal is open. Requests report why it is not. */
+  /** Like `reopen`, for callers that ask with each message: it does not repeat a read that has failed. */
   openIfUsed(): boolean {
+    return this.#hasFailed ? this.#journal.isOpen : this.reopen();
+  }
+
+  /** @returns whether the journal is open. Requests report why it is not. */
+  reopen(): boolean {
     const journal = this.#journal;
+    if (journal.isOpen) this.#hasFailed = false;
     if (journal.isOpen || this.#isDamaged || journal.isUnused || !journal.isReadable) return journal.isOpen;
     try {
       this.all();
