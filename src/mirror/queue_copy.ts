@@ -291,7 +291,7 @@ export class QueueCopy {
 /** The source has refused a read of one queue. Other queues go on. */
 class SourceRefusal extends Error {}
 
-/** The clock of a new or restored master may be behind that of the former one. Its producer's then tells. */
+/** The clock of a new or restored master may be behind that of the former one. The producer's clock then decides. */
 function isLater(record: MessageRecord | undefined, timeMs: number): boolean {
   if (record === undefined) return false;
   const { storeTimestampMs, bornTimestampMs } = record;

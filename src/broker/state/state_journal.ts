@@ -28,7 +28,7 @@ const Flag = { FIRST: 1, LAST: 2 } as const;
 const MAX_PART_BYTES = 64 << 10;
 /** A snapshot is due when the records since the last one exceed both this and `SNAPSHOTS_OF_CHANGE` times its size. */
 const MIN_CHANGE_BYTES = 128 << 10;
-/** A waiting message takes one byte of a snapshot, which so costs far more to write than as many bytes of changes. */
+/** A byte of a snapshot costs more to write than a byte of changes: it can stand for a whole waiting message. */
 const SNAPSHOTS_OF_CHANGE = 4;
 
 /** Where and when a batch was appended. */

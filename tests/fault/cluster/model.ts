@@ -247,7 +247,7 @@ export class Model {
     }
     for (const reader of this.#readers.values()) {
       reader.repeatsBeforeId = Math.max(reader.repeatsBeforeId, this.#messages.length);
-      // A message that has failed may have been a dead letter, which nobody can list any more.
+      // The restore erases the dead letters of this set, so any delivered message of it may be one.
       reader.overtakings = reader.overtakings.filter(([{ id, place }]) =>
         place?.broker !== broker || !reader.delivered.has(id)
       );
