@@ -102,6 +102,22 @@ networkTest("a device returns from a master that has never heard of the absent o
   assert.deepEqual(await (await connect(b, "device", KEPT)).received(1), ["before"]);
 });
 
+networkTest("a master that restarts still asks an unknown one for older sessions", [], async (network) => {
+  const a = await network.add("a");
+  const first = await connect(a, "device", KEPT);
+  await first.subscribe("t");
+  await first.disconnect();
+  await (await connect(a, "p")).publish("t", "before");
+  await a.stop();
+  const b = await network.add("b");
+  await (await connect(b, "device", KEPT)).subscribe("t");
+  await network.restart(b);
+  const device = await connect(b, "device", KEPT);
+  await network.restart(a);
+  assert.equal(await device.closed(), TAKEN_OVER);
+  assert.deepEqual(await (await connect(b, "device", KEPT)).received(1), ["before"]);
+});
+
 networkTest("a provisional session stays one across a restart", NO_WAIT, async (network) => {
   const { a, b, device } = await splitSession(network);
   await device.disconnect();

@@ -40,10 +40,12 @@ export interface SessionRow {
   /** Absent while it is connected. */
   readonly offlineSinceMs?: number | undefined;
   readonly will?: WillRow | undefined;
-  /** Present with a will or `absentOwners`, which are judged by when the client connected. */
+  /** Present with a will, `absentOwners` or `mayHaveOlder`, which are judged by when the client connected. */
   readonly connectedMs?: number | undefined;
   /** See `Session.absentOwners`. */
   readonly absentOwners?: readonly string[] | undefined;
+  /** See `Session.mayHaveOlder`. */
+  readonly mayHaveOlder?: true | undefined;
   readonly subscriptions: SubscriptionRow[];
   /** The QoS 2 messages that are stored but not released. */
   readonly received?: [packetId: number, checksum: number][] | undefined;

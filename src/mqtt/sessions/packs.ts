@@ -32,6 +32,7 @@ export class PackWriter {
     const { clientId, expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will } = row;
     const values = [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will];
     if (row.connectedMs !== undefined) values.push(row.connectedMs);
+    if (row.connectedMs !== undefined && row.mayHaveOlder) values.push(1);
     const line = JSON.stringify(values);
     for (const [, position] of subscriptions) this.#firstPosition = Math.min(this.#firstPosition, position);
     this.#clientIds.push(clientId);
@@ -50,8 +51,9 @@ export class PackWriter {
 
 /** @param line of a pack */
 export function unpack(clientId: string, line: string): SessionRow {
-  const [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will, connectedMs] = JSON
+  const [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will, ...rest] = JSON
     .parse(line);
+  const [connectedMs, mayHaveOlder] = rest;
   return {
     clientId,
     username: username ?? undefined,
@@ -60,6 +62,7 @@ export function unpack(clientId: string, line: string): SessionRow {
     offlineSinceMs: offlineSinceMs ?? undefined,
     will: will ?? undefined,
     connectedMs,
+    mayHaveOlder: mayHaveOlder === 1 || undefined,
     subscriptions,
   };
 }

@@ -40,7 +40,7 @@ export class Session implements Subscriber, SessionDeliveries {
   wasInterrupted = false;
   /** Set while it is provisional: the masters that may have an older session of the client. */
   absentOwners: readonly string[] | undefined = undefined;
-  /** It has begun in this run, for a client that would have resumed one. A master that is not known yet may have that. */
+  /** It has begun for a client that would have resumed one. A master that is not known yet may have that. */
   mayHaveOlder = false;
   /** Whether the journal has a row of it. */
   isStored = false;
@@ -82,6 +82,8 @@ export class Session implements Subscriber, SessionDeliveries {
     const { clientId, username, expirySeconds, keepAliveSeconds, will, isKept, received } = this;
     // The client then gets its time to return after the next restart.
     const countsAsConnected = this.wasInterrupted && (will !== undefined || this.source !== undefined);
+    const mayHaveOlder = isKept && this.mayHaveOlder;
+    const isJudgedByAge = will !== undefined || this.absentOwners !== undefined || mayHaveOlder;
     return {
       clientId,
       username,
@@ -89,8 +91,9 @@ export class Session implements Subscriber, SessionDeliveries {
       keepAliveSeconds,
       offlineSinceMs: countsAsConnected ? undefined : this.offlineSinceMs,
       will,
-      connectedMs: will !== undefined || this.absentOwners !== undefined ? this.connectedMs : undefined,
+      connectedMs: isJudgedByAge ? this.connectedMs : undefined,
       absentOwners: this.absentOwners,
+      mayHaveOlder: mayHaveOlder || undefined,
       subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
       received: isKept && received !== undefined ? [...received] : undefined,
       sending: isKept && this.inFlight !== undefined ? sendingRows(this.inFlight) : undefined,

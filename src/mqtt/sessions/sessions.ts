@@ -376,6 +376,7 @@ export class Sessions {
     session.will = row.will;
     session.connectedMs = row.connectedMs;
     session.absentOwners = row.absentOwners;
+    session.mayHaveOlder = row.mayHaveOlder === true;
     session.received = row.received?.length ? new Map(row.received) : undefined;
     session.isStored = true;
     session.wasInterrupted = row.offlineSinceMs === undefined;
