@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { startMember } from "../../../src/broker/pop/broadcast/member_start.ts";
 import { MAX_MEMBERS_PER_GROUP } from "../../../src/broker/pop/broadcast/members.ts";
 import { attemptsAfter, dueMsOf } from "../../../src/broker/pop/cursors/lease.ts";
 import { groupConfig } from "../../../src/protocol/bodies/subscription_group.ts";
@@ -65,6 +66,23 @@ test("each member gets each message, and only its own failures again, also after
   assert.deepEqual(again.map(({ body, reconsumeTimes }) => [body, reconsumeTimes]), [["x", 1], ["y", 0]]);
   assert.deepEqual(parts.parts.store.topics().filter((topic) => topic.includes("RETRY")), []);
   await parts.close();
+});
+
+test("a member that only the unread journal knows does not start anew", () => {
+  const name = memberNameOf("G", "b");
+  let isRead = false;
+  const options = {
+    topics: new Map(),
+    offsets: { queuesOf: () => isRead ? new Map([[0, 1]]) : undefined },
+    cursors: {
+      get isWritable() {
+        return isRead = true;
+      },
+    },
+    members: { join: () => ({ group: "G", name }), of: () => assert.fail("it starts anew") },
+  };
+  const request = { consumerGroup: "G", receiver: "b" };
+  assert.equal(startMember(options as never, topicConfig("T"), request as never, 0), name);
 });
 
 test("a member starts when its client joined, whatever that client's clock says", async () => {

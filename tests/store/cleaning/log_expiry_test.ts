@@ -77,6 +77,19 @@ test("a round deletes no more than a batch, and nothing that queues or compactio
   );
 });
 
+test("files with timed or half messages stay until the disk is short of room", async () => {
+  const waitingFrom = () => 2 * FILE + 5;
+  assert.deepEqual(
+    await countsWith(
+      { waitingFrom },
+      { waitingFrom, state: { cleanForcibly: true } },
+      { waitingFrom, state: { isFull: true } },
+      { waitingFrom, keepFrom: () => FILE, state: { cleanForcibly: true } },
+    ),
+    [2, 5, 5, 1],
+  );
+});
+
 test("files go before their queues are durable only if nothing else makes room", async () => {
   const behind = { ...DERIVED, durableOffset: 0 };
   const [crowded, stuck] = [{ cleanForcibly: true }, { ...behind, isStuck: true }];
