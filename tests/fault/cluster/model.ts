@@ -27,6 +27,8 @@ export interface Sending {
   readonly isTransactional?: boolean;
   /** Its way into the topic is at least once. */
   readonly mayBeStoredTwice?: boolean;
+  /** Only the topic's dedup window keeps it from being stored twice. */
+  readonly isSentRepeatedly?: boolean;
 }
 
 /** A group, a member of a broadcasting group, or an MQTT subscription. */
@@ -85,6 +87,7 @@ export class Model {
   skewMs = 0;
   /** How long a fault can hold a response back in its broker. */
   maxStallMs = 0;
+  #dedupFromId = 0;
   readonly #messages: Message[] = [];
   readonly #readers = new Map<string, Reader>();
   readonly #retentionsMs = new Map<string, number>();
@@ -169,7 +172,7 @@ export class Model {
       isBroken && this.#failAt(reader, [message], rule, `${name} gets #${id} ${text}`);
     const { sentMs, acknowledgedMs = Infinity, delayMs = 0, ttlMs = Infinity } = message;
     const slackMs = TIMER_PRECISION_MS + 2 * this.skewMs;
-    const mayRepeat = message.mayBeStoredTwice || id < reader.repeatsBeforeId;
+    const mayRepeat = this.mayBeStoredTwice(id) || id < reader.repeatsBeforeId;
     const isFinal = servedMs > (reader.confirmedMs.get(id) ?? Infinity);
     const isExpired = servedMs > acknowledgedMs + ttlMs + slackMs + this.maxStallMs;
     forbid(id >= reader.forbiddenFromId, "stranger", "without the right to read it");
@@ -230,6 +233,12 @@ export class Model {
     return () => void (wasOpen || (reader.repeatsBeforeId = this.#messages.length));
   }
 
+  /** The dedup window may forget all that is sent. @returns a function to call once it remembers again */
+  emptiesDedupWindow(): () => void {
+    this.#dedupFromId = Infinity;
+    return () => void (this.#dedupFromId = this.#messages.length);
+  }
+
   dropped(name: string, preview: Preview): void {
     this.#reader(name).drops.push({ ...preview, beforeId: this.#messages.length });
   }
@@ -280,7 +289,8 @@ export class Model {
   }
 
   mayBeStoredTwice(id: number): boolean {
-    return this.#messages[id].mayBeStoredTwice === true;
+    const { mayBeStoredTwice = false, isSentRepeatedly = false } = this.#messages[id];
+    return mayBeStoredTwice || (isSentRepeatedly && id < this.#dedupFromId);
   }
 
   /** Also those that were resent. */

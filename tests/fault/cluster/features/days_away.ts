@@ -22,7 +22,9 @@ export const daysAway: Feature = {
       await sleep(random.between(1, 25_000));
       await fillLogFiles(world);
       world.tell("two days pass");
+      const remembers = world.model.emptiesDedupWindow();
       world.scheduler.jumpedMs += 2 * LOG_RETENTION_HOURS * 3_600_000;
+      remembers();
       await sleep(10_000);
       group.start();
     });

@@ -132,11 +132,13 @@ export const OPERATIONS: Feature[] = [
     const pulling = groups.filter(({ mode }) => mode === "pull");
     for (const group of pulling) group.kill();
     world.tell(`${TOPIC} is deleted and created again, while the groups that pull are stopped`);
+    const remembers = model.emptiesDedupWindow();
     await operator.insist(`topic delete ${TOPIC} --yes`, /no topic|unknown topic|does not exist/);
     for (const reader of readers) model.droppedAll(reader);
     await operator.insist(
       operator.definitions.find((command) => command.startsWith(`topic create ${TOPIC}`))!,
     );
+    remembers();
     for (const group of pulling) group.start();
   }),
   operation("added set", 0.12, async (world) => {

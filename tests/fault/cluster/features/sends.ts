@@ -41,11 +41,9 @@ const dedup: Feature = {
   chance: 0.25,
   act(world, random) {
     const producers = world.the(Producers);
-    // The days may pass between two attempts, and outlast the window.
-    // A recreated topic has forgotten the first attempt. A mirror's target keeps what a restored source forgets.
-    const mayBeStoredTwice = world.has("days away") || world.has("recreated topics") ||
-      (world.has("backups") && world.has("mirror"));
-    const id = world.model.sent({ topic: TOPIC, mayBeStoredTwice });
+    // A mirror's target keeps what a restored source forgets.
+    const mayBeStoredTwice = world.has("backups") && world.has("mirror");
+    const id = world.model.sent({ topic: TOPIC, isSentRepeatedly: true, mayBeStoredTwice });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
     world.tell(`#${id}: a message that is sent repeatedly to ${order.brokerName}`);
