@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * The test runner: `main.ts [--bun] [--core | --without-core | --quick] [--strict] [FILE or FOLDER]…`. The runtimes'
+ * The test runner: `main.ts [--bun] [--core | --second-runtime | --quick] [--strict] [FILE or FOLDER]…`. The runtimes'
  * own runners give each file a core, although the slow files mostly wait. This one overlaps them in several processes.
  * `--core` runs the files of `core.ts`, unless others are named. With `--strict`, a skip that `../skips.ts` does not
  * expect is a failure.
@@ -32,7 +32,7 @@ const { values: options, positionals } = parseArgs({
   options: {
     bun: { type: "boolean" },
     core: { type: "boolean" },
-    "without-core": { type: "boolean" },
+    "second-runtime": { type: "boolean" },
     quick: { type: "boolean" },
     strict: { type: "boolean" },
   },
@@ -50,7 +50,7 @@ const failedTests = new Map<Job, string[]>();
 
 function scopeOf(): Scope {
   if (options.quick) return "quick";
-  if (options["without-core"]) return "withoutCore";
+  if (options["second-runtime"]) return "secondRuntime";
   return options.core && positionals.length === 0 ? "core" : "all";
 }
 

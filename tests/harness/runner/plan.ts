@@ -25,13 +25,16 @@ interface TestFile {
   readonly kind: Kind;
 }
 
-/** Which of the files run. `quick` leaves out Java and the slow files. */
-export type Scope = "all" | "core" | "withoutCore" | "quick";
+/**
+ * Which of the files run. `quick` leaves out Java and the slow files. `secondRuntime` is what a runtime adds to the core
+ * when the other one runs all.
+ */
+export type Scope = "all" | "core" | "secondRuntime" | "quick";
 
 const IS_IN_SCOPE: Record<Scope, (file: TestFile) => boolean> = {
   all: () => true,
   core: (file) => isCore(file, isSlow(file)),
-  withoutCore: (file) => !isCore(file, isSlow(file)),
+  secondRuntime: (file) => !isCore(file, isSlow(file)) && (!isSlow(file) || dependsOnRuntime(file)),
   quick: (file) => !isSlow(file),
 };
 
@@ -100,6 +103,21 @@ const WITH_PROCESSES = /from ".*(\/set_steps\.ts|\/two_sets\.ts|interop\/|child_
 /** Whether a file needs Java, kills servers, or runs a campaign of crashes, random input or measurements. */
 function isSlow({ path, source, kind }: TestFile): boolean {
   return kind === "interop" || kind === "cluster" || CAMPAIGNS.test(path) || WITH_PROCESSES.test(source);
+}
+
+/** Under `tests/`: one slow file for each use of the runtime that the quick files lack. */
+export const SLOW_SAMPLES = [
+  "broker/replication/classic/promotion_test.ts",
+  "broker/replication/controlled/failover_test.ts",
+  "cli/process/process_test.ts",
+  "cli/store/backup_test.ts",
+  "fault/kill_9_test.ts",
+  "interop/clients_test.ts",
+].map((path) => `tests/${path}`);
+
+/** Each runtime takes its own half of a seeded campaign. */
+function dependsOnRuntime({ path, source }: TestFile): boolean {
+  return SLOW_SAMPLES.includes(path) || /\b(eachSeed|RUNTIME_HALF)\b/.test(source);
 }
 
 /** Starts the jobs in order, each as soon as it fits on the cores. */
