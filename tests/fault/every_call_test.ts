@@ -14,11 +14,11 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { bodyOf, recordsIn, sendRequest } from "../harness/requests.ts";
-import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../harness/memory_broker.ts";
 import type { IncomingRequest } from "../harness/memory_connection.ts";
 import { type Fault, MemoryFiles, type Operation } from "../harness/memory_files.ts";
 import { report, RUNTIME_HALF } from "./campaign.ts";
+import { LeapingClock } from "./leaping_clock.ts";
 import { turns } from "../harness/until.ts";
 
 const STRIDE = Number(process.env.STRIDE ?? 12);
@@ -62,7 +62,7 @@ interface Failure {
 /** One day of a broker. */
 class Day {
   #files: MemoryFiles;
-  #clock = new ManualClock();
+  #clock = new LeapingClock();
   readonly #config: typeof CONFIGS[number]["config"];
   readonly #failure: Failure;
   #fault: Fault = { hits: 0, remove() {} };
@@ -97,7 +97,7 @@ class Day {
     for (let count = 0; count < 4; count++) await this.#send();
     await this.#consume();
     await this.#pass(3000);
-    this.#clock.advance(HOUR_MS);
+    this.#clock.leap(HOUR_MS);
     await this.#pass(12_000);
     await this.#checkMessages("before the disk is mended");
     const isEarly = this.#fault.hits > 0;
@@ -119,7 +119,7 @@ class Day {
     await this.#pass(3000);
     await this.#send();
     this.#files = this.#files.kill();
-    this.#clock = new ManualClock(this.#clock.nowMs());
+    this.#clock = new LeapingClock(this.#clock.nowMs());
   }
 
   #mend(): void {

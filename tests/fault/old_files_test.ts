@@ -6,10 +6,10 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import { recordsIn, sendRequest } from "../harness/requests.ts";
-import { ManualClock } from "../harness/manual_clock.ts";
 import { MemoryBroker, memoryBrokerConfig, STORE } from "../harness/memory_broker.ts";
 import { MemoryFiles } from "../harness/memory_files.ts";
 import { turns } from "../harness/until.ts";
+import { LeapingClock } from "./leaping_clock.ts";
 
 const HOUR_MS = 3_600_000;
 const FILE_BYTES = 16 * 1024;
@@ -17,13 +17,13 @@ const FILE_BYTES = 16 * 1024;
 const FILES = 5;
 
 class OldFiles {
-  readonly clock: ManualClock;
+  readonly clock: LeapingClock;
   readonly files: MemoryFiles;
   readonly broker: MemoryBroker;
 
   /** A broker at three o'clock in the afternoon, with five log files. */
   static async open(...pairs: string[]): Promise<OldFiles> {
-    const clock = new ManualClock(new Date(2026, 0, 5, 15).getTime());
+    const clock = new LeapingClock(new Date(2026, 0, 5, 15).getTime());
     const files = new MemoryFiles({ nowMs: () => clock.nowMs() });
     const config = memoryBrokerConfig([
       "flushDiskType=SYNC_FLUSH",
@@ -38,7 +38,7 @@ class OldFiles {
     return opened;
   }
 
-  private constructor(clock: ManualClock, files: MemoryFiles, broker: MemoryBroker) {
+  private constructor(clock: LeapingClock, files: MemoryFiles, broker: MemoryBroker) {
     this.clock = clock;
     this.files = files;
     this.broker = broker;
@@ -101,10 +101,10 @@ class OldFiles {
 
 test("deleteWhen: expired files are deleted only in that hour", async () => {
   const old = await OldFiles.open("deleteWhen=04");
-  old.clock.advance(2 * HOUR_MS);
+  old.clock.leap(2 * HOUR_MS);
   await old.pass();
   assert.equal(old.fileCount, FILES, "five o'clock in the afternoon");
-  old.clock.advance(11 * HOUR_MS);
+  old.clock.leap(11 * HOUR_MS);
   await old.pass();
   assert.equal(old.fileCount, 1, "four o'clock at night; the last file always stays");
   await old.broker.stop();
@@ -112,7 +112,7 @@ test("deleteWhen: expired files are deleted only in that hour", async () => {
 
 test("fileReservedTime: unexpired files are kept in the hour of deleteWhen", async () => {
   const old = await OldFiles.open("deleteWhen=16");
-  old.clock.advance(HOUR_MS);
+  old.clock.leap(HOUR_MS);
   await old.pass();
   assert.equal(old.fileCount, FILES);
   await old.broker.stop();
@@ -120,7 +120,7 @@ test("fileReservedTime: unexpired files are kept in the hour of deleteWhen", asy
 
 test("diskMaxUsedSpaceRatio: above it, expired files are deleted at any hour", async () => {
   const old = await OldFiles.open("deleteWhen=04", "diskMaxUsedSpaceRatio=60");
-  old.clock.advance(2 * HOUR_MS);
+  old.clock.leap(2 * HOUR_MS);
   old.fillDisk(50);
   await old.pass();
   assert.equal(old.fileCount, FILES);
@@ -161,7 +161,7 @@ test("a consumer whose next message was deleted resumes at the new start of the 
   const old = await OldFiles.open("deleteWhen=04;17");
   const first = recordsIn(await old.pull(0));
   assert.equal(first[0].queueOffset, 0);
-  old.clock.advance(2 * HOUR_MS);
+  old.clock.leap(2 * HOUR_MS);
   await old.pass();
   assert.equal(old.fileCount, 1);
   const moved = await old.pull(first.length);
