@@ -30,6 +30,7 @@ testDefects(schedule, {
     found: /is electable without the acknowledged/,
   },
   "drops a member before the controller has agreed": {
+    firstSeed: 11,
     plant: () =>
       plant(KnownSet.prototype, "ask", (ask) =>
         function (this: KnownSet, wanted) {
@@ -40,7 +41,7 @@ testDefects(schedule, {
     found: /is electable without the acknowledged|two masters acknowledge|given twice/,
   },
   "believes a read that shows the old set epoch": {
-    firstSeed: 199,
+    firstSeed: 298,
     plant: () =>
       plant(KnownSet.prototype, "learn", (learn) =>
         function (this: KnownSet, stated) {
@@ -50,7 +51,7 @@ testDefects(schedule, {
     found: /is electable without the acknowledged/,
   },
   "trusts its log after a power cut if it is the whole in-sync set": {
-    firstSeed: 31,
+    firstSeed: 40,
     plant: () =>
       plant(Candidacy.prototype, "review", (review) =>
         async function (this: Candidacy, role, id, state) {
@@ -60,6 +61,7 @@ testDefects(schedule, {
     found: /electable without the acknowledged|lacks the acknowledged/,
   },
   "keeps the older of two epochs with the same start": {
+    firstSeed: 37,
     plant: () =>
       plant(EpochFile.prototype, "begin", (begin) =>
         function (this: EpochFile, epoch, log) {
