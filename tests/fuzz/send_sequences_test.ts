@@ -54,7 +54,7 @@ class Side {
 
   /** Delivers a copy of the bytes, or queues it while the socket is paused. */
   bring(index: number, bytes: Buffer): void {
-    this.#unread[index].push(Uint8Array.from(bytes));
+    this.#unread[index].push(new Uint8Array(bytes));
     this.deliver(index);
   }
 

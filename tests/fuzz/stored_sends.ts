@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Compares the messages that producers sent with the log and with the responses. */
 import assert from "node:assert/strict";
-import type { Buffer } from "node:buffer";
+import { Buffer } from "node:buffer";
 import { parseOffsetMessageId } from "../../src/protocol/message/message_id.ts";
 import { parseProperties } from "../../src/protocol/message/properties.ts";
 import { decodeRecord, type MessageRecord } from "../../src/protocol/message/record.ts";
@@ -42,7 +42,7 @@ export class StoredSends {
         [record.topic, record.queueId, record.flag, record.bornTimestampMs, record.bornHost.port, own],
         [topic, Number(queueId), Number(flag), Number(born), port, properties],
       );
-      assert.ok(record.body.every((byte, index) => byte === id.charCodeAt(index % 8)), `the body of ${id}`);
+      assert.ok(Buffer.alloc(record.body.length, id).equals(record.body), `the body of ${id}`);
       this.#places.set(id, placeOf(record));
       at += record.totalBytes;
     }
