@@ -17,17 +17,12 @@ import { decodeTimerCheckpoint } from "../../../../src/store/timer/timer_checkpo
 import { logged } from "../../../harness/logged.ts";
 import { TcpProxy } from "../../../harness/tcp_proxy.ts";
 import { eventually, until } from "../../../harness/until.ts";
-import {
-  bodiesAt,
-  copyTables,
-  lostAgain,
-  pull,
-  send,
-  startWithMessages,
-  TIMEOUT_MS,
-  withSet,
-} from "./set_steps.ts";
+import { bodiesAt, copyTables, send, startWithMessages, TIMEOUT_MS, withSet } from "./set_steps.ts";
 import { DEAD_ADDRESS } from "../../../harness/dead_address.ts";
+import { aheadClock } from "../../retention/steps.ts";
+
+/** Outlasts the test, so that only a clock that is set ahead makes a message due. */
+const PENDING_MS = TIMEOUT_MS;
 
 test("a promoted slave delivers pending messages and repeats none", {
   timeout: TIMEOUT_MS,
@@ -44,9 +39,8 @@ test("a promoted slave delivers pending messages and repeats none", {
       await send("delayed, over", { delayLevel: 1 });
       await send("timed, over", { delayMs: 1000 });
       await eventually(async () => await master.admin.maxOffset("T", 0) === 3);
-      const dueMs = Date.now() + 15_000; // the tables are copied and the master is stopped before
       await send("delayed", { delayLevel: 2 });
-      await send("timed", { deliverAtMs: dueMs });
+      await send("timed", { delayMs: PENDING_MS });
       await set.caughtUp();
       await eventually(async () => {
         await copyTables(set);
@@ -57,7 +51,9 @@ test("a promoted slave delivers pending messages and repeats none", {
       await master.stop();
       await slave.stop();
 
-      await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
+      const clock = aheadClock();
+      await slave.start({ clock }, "brokerRole=ASYNC_MASTER", "brokerId=0");
+      clock.aheadMs = PENDING_MS;
       await eventually(async () => await slave.admin.maxOffset("T", 0) === 5);
       assert.deepEqual((await bodiesAt(set, slave)).sort(), [
         "delayed",
@@ -73,7 +69,7 @@ test("a promoted slave delivers pending messages and repeats none", {
       await master.start({}, "brokerRole=SLAVE", "brokerId=1");
       await eventually(async () => await master.logEnd() === await slave.logEnd());
     },
-    "messageDelayLevel=1s 15s",
+    `messageDelayLevel=1s ${PENDING_MS / 1000}s`,
   ));
 
 test(
@@ -114,7 +110,7 @@ test("a master with a new disk finds its slave through the HTTP name server look
     }
   }));
 
-test("a master with a new disk does not start beside its former slave that was promoted", {
+test("a master with a new disk starts beside its promoted slave only under another name", {
   timeout: TIMEOUT_MS,
 }, () =>
   withSet(async (set) => {
@@ -124,7 +120,11 @@ test("a master with a new disk does not start beside its former slave that was p
     await slave.stop();
     master.loseStore();
     await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
-    await assert.rejects(master.start(), /is the master of broker-a now, and there can't be two/);
+    await assert.rejects(
+      master.start(),
+      /is the master of broker-a now, and there can't be two.* give this broker a different brokerName/,
+    );
+    await master.start({}, "brokerName=broker-b");
   }));
 
 test(
@@ -149,47 +149,6 @@ test(
         await set.caughtUp();
       });
       assert.deepEqual(mended, []);
-    }),
-);
-
-test(
-  "a diverged slave serves no consumers, even after a restart while the master is offline",
-  {
-    timeout: TIMEOUT_MS,
-  },
-  () =>
-    withSet(async (set) => {
-      const { master, slave } = set;
-      await master.start();
-      await slave.start();
-      await send(set, "T", "a");
-      await set.caughtUp();
-      await lostAgain(set, async () => {
-        await send(set, "T", "b");
-        await set.caughtUp();
-      });
-      await master.start({ givesUpSlaveLog: true });
-      await eventually(async () => (await pull(set, slave)).code === ResponseCode.SYSTEM_BUSY);
-      await master.stop();
-      await slave.stop();
-      await slave.start();
-      assert.equal((await pull(set, slave)).code, ResponseCode.SYSTEM_BUSY);
-    }),
-);
-
-test(
-  "a broker that was refused as a second master starts under another name",
-  { timeout: TIMEOUT_MS },
-  () =>
-    withSet(async (set) => {
-      const { master, slave } = set;
-      await startWithMessages(set);
-      await master.stop();
-      await slave.stop();
-      master.loseStore();
-      await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
-      await assert.rejects(master.start(), /give this broker a different brokerName/);
-      await master.start({}, "brokerName=broker-b");
     }),
 );
 

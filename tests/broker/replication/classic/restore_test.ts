@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/base/loop/system_clock.ts";
 import { messagesOf } from "../../../../src/requests/received_message.ts";
 import { positionAt } from "../../../harness/broker_set.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
@@ -12,6 +13,9 @@ import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { logged } from "../../../harness/logged.ts";
 import { eventually } from "../../../harness/until.ts";
 import { copyTables, lostAgain, pull, send, startWithMessages, TIMEOUT_MS, withSet } from "./set_steps.ts";
+
+/** Ends a master's wait of 30 s for a slave that stays away. */
+const hastyClock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * 30 };
 
 test("a returning master adopts the offsets committed on its slave", {
   timeout: TIMEOUT_MS,
@@ -251,29 +255,38 @@ test("a slave that has lost its disk copies everything while its master takes me
     assert.equal(await slave.admin.minOffset("T", 0), 0);
   }));
 
-test("after --give-up-slave-log, the slave neither follows nor serves", {
-  timeout: TIMEOUT_MS,
-}, () =>
-  withSet(async (set) => {
-    const { master, slave } = set;
-    await master.start();
-    await slave.start();
-    await send(set, "T", "a");
-    await set.caughtUp();
-    await lostAgain(set, async () => {
-      await send(set, "T", "b");
+test(
+  "after --give-up-slave-log, the slave neither follows nor serves, even after a restart without its master",
+  {
+    timeout: TIMEOUT_MS,
+  },
+  () =>
+    withSet(async (set) => {
+      const { master, slave } = set;
+      await master.start();
+      await slave.start();
+      await send(set, "T", "a");
       await set.caughtUp();
-    });
-    const end = await slave.logEnd();
-    await master.start({ givesUpSlaveLog: true });
-    assert.ok(await master.logEnd() < end);
-    await eventually(async () => (await pull(set, slave)).code === ResponseCode.SYSTEM_BUSY);
-    assert.equal(await slave.logEnd(), end);
-    await slave.stop();
-    slave.loseStore();
-    await slave.start();
-    await set.caughtUp();
-  }));
+      await lostAgain(set, async () => {
+        await send(set, "T", "b");
+        await set.caughtUp();
+      });
+      const end = await slave.logEnd();
+      await master.start({ givesUpSlaveLog: true });
+      assert.ok(await master.logEnd() < end);
+      await eventually(async () => (await pull(set, slave)).code === ResponseCode.SYSTEM_BUSY);
+      assert.equal(await slave.logEnd(), end);
+      await master.stop();
+      await slave.stop();
+      await slave.start();
+      assert.equal((await pull(set, slave)).code, ResponseCode.SYSTEM_BUSY);
+      await slave.stop();
+      slave.loseStore();
+      await master.start();
+      await slave.start();
+      await set.caughtUp();
+    }),
+);
 
 test("after an interrupted fetch, a master waits for the slave that has the log", {
   timeout: TIMEOUT_MS,
@@ -292,7 +305,7 @@ test("after an interrupted fetch, a master waits for the slave that has the log"
         join(master.store, "rmq", "lacking.json"),
         JSON.stringify({ slave: address, endOffset: end }),
       );
-      await assert.rejects(master.start(), /no reachable slave has that range/);
+      await assert.rejects(master.start({ clock: hastyClock }), /no reachable slave has that range/);
     }
     await slave.start();
     await master.start();
