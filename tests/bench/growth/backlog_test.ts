@@ -2,7 +2,6 @@
 /** The work of a delivery at the full size of a backlog, counted in lookups and steps through maps and sets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RUNTIME_HALF } from "../../fault/campaign.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { BACKLOG_JOBS } from "./backlog_jobs.ts";
 import type { Job } from "./jobs.ts";
@@ -42,8 +41,7 @@ async function stepsOf(job: Job, size: number): Promise<number> {
   }
 }
 
-// The counts don't depend on the runtime, so each takes half of the jobs.
-for (const job of BACKLOG_JOBS.filter((_, index) => index % 2 === RUNTIME_HALF)) {
+for (const job of BACKLOG_JOBS) {
   test(
     `${job.operation}: no more steps at 100,000 ${job.unit} than at 300`,
     { timeout: 300_000 },

@@ -2,7 +2,6 @@
 /** The short form of `bench:growth`: counts of work, never times. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RUNTIME_HALF } from "../../fault/campaign.ts";
 import { MemoryFiles } from "../../harness/memory_files.ts";
 import { type Job, JOBS } from "./jobs.ts";
 import { Site } from "./site.ts";
@@ -33,8 +32,7 @@ async function countsOf(job: Job, size: number): Promise<Record<string, number>>
   }
 }
 
-// The counts don't depend on the runtime, so each takes half of the jobs.
-for (const job of JOBS.filter((_, index) => index % 2 === RUNTIME_HALF)) {
+for (const job of JOBS) {
   test(`${job.operation}: no more work at ten times the size`, async () => {
     const [small, large] = [await countsOf(job, job.shortSize / 10), await countsOf(job, job.shortSize)];
     assert.ok(Object.values(small).some((count) => count > 0), "nothing was counted");
