@@ -276,47 +276,30 @@ teamTest("a broker refuses a whole table to a team, and a commit under the tools
   }
 });
 
-teamTest("a team runs every command on its own topics and groups", async () => {
-  const lines = [
-    "topic create orders2",
-    "topic update orders2 --queues 2",
-    "topic stats orders",
-    "topic route orders",
-    "group create billing2",
-    "group update billing2 --orderly on",
-    "group mode billing2 orders2 pop",
-    "group show billing",
-    "group members billing-mail",
-    "group lag billing",
-    "group pending billing",
-    "group pause billing",
-    "group resume billing",
-    "message send orders hello",
-    "message send orders2 later --delay 2h",
-    "message find orders k",
-    "message at orders 0 0",
-    `message get ${messageId}`,
-    "message tail orders",
-    "message scheduled orders",
-    "message undecided orders",
-    "offset show billing",
-    "offset reset billing orders --to earliest --yes",
-    "offset clone billing billing2 orders --yes",
-    "group skip billing orders 0 0 --dead-letter --yes",
-    "dlq list billing-mail",
-    `dlq show billing-mail ${messageId}`,
-    "dlq resend billing-mail --all --yes",
-    "dlq drop billing --all --yes",
-    "group delete billing2 --yes",
-    "topic delete orders2 --yes",
-  ];
-  const failures = [];
-  for (const line of lines) {
-    const { status, err } = await shop.run(line.split(" "));
-    if (status !== 0) failures.push(`${line}: ${err}`);
-  }
-  assert.deepEqual(failures, []);
-});
+// tests/production runs every command as a team's user, but not in these forms.
+teamTest(
+  "a team may delay messages, skip into dead letters, and use the other forms of commands",
+  async () => {
+    const lines = [
+      "topic create orders2",
+      "group create billing2",
+      "group update billing2 --orderly on",
+      "message send orders2 later --delay 2h",
+      "message find orders k",
+      "offset show billing",
+      "group skip billing orders 0 0 --dead-letter --yes",
+      `dlq show billing-mail ${messageId}`,
+      "dlq drop billing --all --yes",
+      "group delete billing2 --yes",
+    ];
+    const failures = [];
+    for (const line of lines) {
+      const { status, err } = await shop.run(line.split(" "));
+      if (status !== 0) failures.push(`${line}: ${err}`);
+    }
+    assert.deepEqual(failures, []);
+  },
+);
 
 teardown(async () => {
   if (furnished === undefined) return;

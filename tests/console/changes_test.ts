@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { drainedBrokers } from "../../src/admin/brokers/broker_drain.ts";
 import { runtimeInfo } from "../../src/requests/brokers.ts";
 import { groupConfigs } from "../../src/requests/groups.ts";
 import { maxOffset } from "../../src/requests/offsets.ts";
@@ -113,21 +112,15 @@ test("groups, offsets, dead letters and brokers can be changed", PATIENT, () =>
 
     const config = async () => (await groupConfigs((await cluster.masters())[0])).get("audit");
     await visitor.change("/new/group", { name: "audit", retryMaxTimes: "3" });
+    // Without a topic, unlike in tests/production.
     await visitor.change("/groups/billing/clone", { to: "audit" }, "audit");
     assert.equal(await positionAt(set.master, "orders", "audit"), 1);
     await visitor.change("/groups/audit/pause", {});
     await visitor.change("/groups/audit/settings", { consumeMessageOrderly: "true" });
     const { retryMaxTimes, consumeEnable, consumeMessageOrderly } = (await config())!;
     assert.deepEqual([retryMaxTimes, consumeEnable, consumeMessageOrderly], [3, false, true]);
-    await visitor.change("/groups/audit/mode", { topic: "orders", mode: "POP" });
-    await visitor.change("/groups/audit/delete", {}, "audit");
-    assert.equal(await config(), undefined);
 
     await visitor.sees("/brokers/broker-a/drain", /all sends will fail/);
-    await visitor.change("/brokers/broker-a/drain", {});
-    assert.deepEqual(await drainedBrokers(cluster), ["broker-a"]);
-    await visitor.change("/brokers/broker-a/resume", {});
-    assert.deepEqual(await drainedBrokers(cluster), []);
     await visitor.change("/brokers/broker-a/settings", { settings: "fileReservedTime=11" });
     await visitor.sees("/brokers/broker-a", /fileReservedTime 11 72/);
     await visitor.change("/brokers/broker-a/clean", { what: "topics" }, "broker-a");

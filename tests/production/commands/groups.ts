@@ -139,7 +139,7 @@ export const GROUP_CASES: Cases = {
     const topic = await t.topic(2);
     const [from, to] = [await t.group(), await t.group(topic)];
     await t.admin(`offset reset ${from} ${topic} --to latest --yes`);
-    await t.change(`offset clone ${from} ${to} ${topic} --yes`);
+    assert.deepEqual((await t.change(`offset clone ${from} ${to} ${topic} --yes`)).brokers, t.sets);
     assert.deepEqual(await offsetsOf(t, to), t.each(2));
   },
 

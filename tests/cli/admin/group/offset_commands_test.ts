@@ -107,14 +107,6 @@ describe("rmq offset", () => {
     }
   });
 
-  test("clone copies offsets between groups", async () => {
-    await consumed("cloned", "original", 3);
-    await rmq.ok("group", "create", "copy");
-    const { brokers } = await rmq.json("offset", "clone", "original", "copy", "cloned", "--yes");
-    assert.deepEqual(brokers, ["broker-a"]);
-    assert.equal((await rmq.json("offset", "show", "copy", "cloned")).queues[0].consumerOffset, 3);
-  });
-
   test("clone is rejected while the target group has consumers", async () => {
     await consumed("busy", "leader", 3);
     let received = 0;
