@@ -4,7 +4,7 @@ import { ask } from "../../src/requests/ask.ts";
 import { runtimeInfo } from "../../src/requests/brokers.ts";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
-import { eventually } from "../harness/until.ts";
+import { sparingly } from "../harness/until.ts";
 import { amqpTest, withBodies } from "./world.ts";
 
 const COUNT = 1000;
@@ -25,7 +25,7 @@ amqpTest(
     const before = await logEnd();
     const first = await deadlines();
     assert.equal(first.length, COUNT);
-    await eventually(async () => (await deadlines()).every((ms, at) => ms > first[at] + LEASE_MS / 4));
+    await sparingly(async () => (await deadlines()).every((ms, at) => ms > first[at] + LEASE_MS / 4));
     assert.equal(await logEnd(), before);
   },
 );

@@ -3,6 +3,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 
 /** Generous, because a step of milliseconds can take many seconds on a busy machine. */
 const PATIENCE_MS = 60_000;
+const MAX_PAUSE_MS = 250;
 
 /** Waits until `condition` holds. @throws Error when it does not within `timeoutMs` */
 export async function until(condition: () => boolean, timeoutMs = PATIENCE_MS): Promise<void> {
@@ -31,6 +32,14 @@ export async function eventually(condition: () => Promise<boolean>, timeoutMs = 
     if (performance.now() > endMs) throw new Error(`still not so after ${timeoutMs} ms: ${condition}`);
     await setTimeout(20);
   }
+}
+
+/** Like `eventually`, for a condition that costs much processor time. Polls less often the longer it waits. */
+export function sparingly(condition: () => Promise<boolean>): Promise<void> {
+  const startMs = performance.now();
+  const pause = () => setTimeout(Math.min((performance.now() - startMs) / 4, MAX_PAUSE_MS), false);
+  const paced = async () => await condition() || await pause();
+  return eventually(Object.assign(paced, { toString: () => String(condition) }));
 }
 
 /** Waits for `count` turns of the event loop. */

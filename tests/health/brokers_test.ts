@@ -242,8 +242,13 @@ fault("a disk hangs", {
   await site.topic("orders");
   await isHealthy();
   const hanging = broker.disk.hanging = Promise.withResolvers();
-  site.defer(hanging.resolve);
-  await trySend(site);
+  const sending = trySend(site);
+  site.defer(() => Promise.all([hanging.resolve(), sending]));
+  // A sync counts as hanging after 8 s.
+  await eventually(async () => {
+    broker.skippedMs += 1000;
+    return (await broker.readiness())[0] === 503;
+  });
   await assertUnready(broker, /has not ended/);
 });
 

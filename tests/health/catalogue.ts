@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { openConsole } from "../../src/cli/server/console.ts";
 import { Visitor } from "../console/scene.ts";
 import { type Skip, testUnless } from "../harness/skips.ts";
-import { eventually } from "../harness/until.ts";
+import { sparingly } from "../harness/until.ts";
 import { assertAlert, promtoolMissing, type Scrape, scrape } from "./alerts.ts";
 import { Site } from "./site.ts";
 
@@ -36,7 +36,7 @@ export async function doctor(site: Site): Promise<{ status: number; checks: Chec
 export async function problems(site: Site, ...codes: string[]): Promise<Check[]> {
   let [status, found] = [0, [] as Check[]];
   const wanted = codes.toSorted().join();
-  await eventually(async () => {
+  await sparingly(async () => {
     const result = await doctor(site);
     [status, found] = [result.status, result.checks.filter(({ state }) => state === "problem")];
     return found.map(({ code }) => code).sort().join() === wanted;
@@ -71,9 +71,7 @@ export function fault(
       let before!: Scrape;
       await run(site, async () => {
         await problems(site);
-        await eventually(async () =>
-          !isInTransit(before = await scrape(site.targets, site.access.timeoutMs))
-        );
+        await sparingly(async () => !isInTransit(before = await scrape(site.targets, site.access.timeoutMs)));
       });
 
       const found = await problems(site, ...codes);
@@ -82,7 +80,7 @@ export function fault(
 
       const visitor = await visitConsole(site);
       let cards: string[] = [];
-      await eventually(async () => {
+      await sparingly(async () => {
         cards = (await visitor.get("/")).html.match(/<div class="notice bad">.*?<\/div>/gs) ?? [];
         return cards.length === 1 && cause.test(textOf(cards[0]));
       }).catch(() =>
@@ -91,7 +89,7 @@ export function fault(
 
       const fires = async () =>
         assertAlert(site.directory, before, await scrape(site.targets, site.access.timeoutMs), alert);
-      await eventually(() => fires().then(() => true, () => false)).catch(fires);
+      await sparingly(() => fires().then(() => true, () => false)).catch(fires);
     }));
 }
 

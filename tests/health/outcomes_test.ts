@@ -7,6 +7,7 @@ import { setTimeout } from "node:timers/promises";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { ConsumerOptions } from "../../src/client/consumer.ts";
 import { decodeBrokerHealth } from "../../src/protocol/bodies/broker_health.ts";
+import { STANDSTILL_MS } from "../../src/protocol/bodies/group_status.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import type { OutgoingRequest } from "../../src/remoting/command.ts";
@@ -302,12 +303,15 @@ healthy(
 
 test("a group's page shows its other findings beside the message that holds it up", () =>
   Site.with(async (site) => {
-    const broker = await site.broker("broker-a", IMPATIENT, ...GRPC);
-    const client = site.grpc(broker);
+    const broker = await site.place("broker-a", IMPATIENT, ...GRPC);
+    // The page names the message only after a standstill, so the delivery happens in the past.
+    broker.shiftMs = -STANDSTILL_MS;
+    const client = site.grpc(await broker.start());
     await site.topic("orders", 3);
     await client.join("orders", "billing");
     await client.next("orders", "billing", { batchSize: 3 });
     await site.rmq.ok("group", "skip", "billing", "orders", "0", "0", "--dead-letter", "--yes");
+    broker.shiftMs = 0;
     await problems(site, "groupStalled", "deadLettersGrow");
     await (await visitConsole(site)).sees("/groups/billing", /Open the message.*billing has 1 dead letter/);
   }));

@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { CLOSED, passwordOf } from "../access/closed_broker.ts";
 import { etcdMissing, etcdTest } from "../failover/etcd.ts";
-import { eventually, until } from "../harness/until.ts";
+import { sparingly, until } from "../harness/until.ts";
 import { Client as MqttClient, KEPT } from "../mqtt/client.ts";
 import { scrape } from "./alerts.ts";
 import { doctor, fault, problems, visitConsole } from "./catalogue.ts";
@@ -24,7 +24,7 @@ fault("etcd is dead", {
   await isHealthy();
   await etcd.kill();
   // The slave goes on following its master after it has missed the controller.
-  await eventually(async () =>
+  await sparingly(async () =>
     [...await scrape(site.targets, 30_000)]
       .filter(([name]) => name.startsWith("rmq_member_controller_reachable{"))
       .every(([, value]) => value === 0)
@@ -55,7 +55,7 @@ fault("sends need both members that are left", {
   await isHealthy();
   assert.ok(!await warns());
   await members[2].stop();
-  await eventually(warns);
+  await sparingly(warns);
 });
 
 fault("one of three members is dead", {
@@ -68,7 +68,7 @@ fault("one of three members is dead", {
   const { members } = await site.controlledSet(3);
   await isHealthy();
   await members[2].stop();
-  await eventually(async () => /isInSync": ?false/.test(await site.rmq.ok("broker", "set", "--json")));
+  await sparingly(async () => /isInSync": ?false/.test(await site.rmq.ok("broker", "set", "--json")));
 });
 
 fault("the master of two members is dead and replaced", {
@@ -93,7 +93,7 @@ fault("minInSyncReplicas is not met", {
   const { members: [master, slave] } = await site.controlledSet(2, "minInSyncReplicas=2");
   await isHealthy();
   await slave.stop();
-  await eventually(async () => /minInSyncReplicas/.test((await master.readiness())[1]));
+  await sparingly(async () => /minInSyncReplicas/.test((await master.readiness())[1]));
 });
 
 fault("only a member that was not in sync is left", {
@@ -107,7 +107,7 @@ fault("only a member that was not in sync is left", {
   await isHealthy();
   await slave.stop();
   await site.inSync(1);
-  await eventually(async () => /isInSync": ?false/.test(await site.rmq.ok("broker", "set", "--json")));
+  await sparingly(async () => /isInSync": ?false/.test(await site.rmq.ok("broker", "set", "--json")));
   await master.stop();
   await slave.start();
 });
@@ -169,7 +169,7 @@ etcdTest(
           .sort();
       const before = await starts();
       await site.rmq.ok("broker", "elect", "broker-a", "2");
-      await eventually(async () =>
+      await sparingly(async () =>
         / 0 +127.0.0.1:(\d+)/.exec((await site.rmq.run(["broker", "list"])).out)?.[1] === `${members[1].port}`
       );
       await site.inSync(3);
@@ -183,7 +183,7 @@ etcdTest(
       const visitor = await visitConsole(site);
       await visitor.sees("/brokers", /broker-a master .*broker-a\[1\] gone .*broker-a\[3\] slave/);
       await visitor.sees("/brokers/broker-a", /broker-a\[3\] is 0 B behind/);
-      await eventually(async () =>
+      await sparingly(async () =>
         (await site.rmq.run(["broker", "forget", "broker-a", "1", "--yes"])).status === 0
       );
       await problems(site);
@@ -212,7 +212,7 @@ etcdTest(
       await site.inSync(1);
 
       let lamp!: MqttClient;
-      await eventually(() => subscribe(second).then((client) => (lamp = client, true), () => false));
+      await sparingly(() => subscribe(second).then((client) => (lamp = client, true), () => false));
       let count = 0;
       const onMessages = (messages: readonly unknown[]) => void (count += messages.length);
       (await site.consumer("billing", { orders: "*" }, { onMessages })).on("error", () => {});

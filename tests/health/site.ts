@@ -23,7 +23,7 @@ import { LOCAL } from "../failover/server.ts";
 import { TestClient } from "../grpc/client.ts";
 import { TestDisk } from "../harness/test_disk.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
-import { eventually } from "../harness/until.ts";
+import { sparingly } from "../harness/until.ts";
 import { freeBrokerPort, freePort } from "../interop/ports.ts";
 import { openProxy } from "../proxy/open_proxy.ts";
 import type { Target } from "./alerts.ts";
@@ -35,8 +35,14 @@ export class SiteBroker {
   readonly disk = new TestDisk();
   /** Added to its wall clock. */
   shiftMs = 0;
+  /** Added to the clock that measures durations. May only grow. */
+  skippedMs = 0;
   running: RunningBroker | undefined;
-  readonly #clock: Clock = { ...systemClock, nowMs: () => Date.now() + this.shiftMs };
+  readonly #clock: Clock = {
+    ...systemClock,
+    nowMs: () => Date.now() + this.shiftMs,
+    monotonicMs: () => systemClock.monotonicMs() + this.skippedMs,
+  };
 
   constructor(
     readonly port: number,
@@ -205,7 +211,7 @@ export class Site {
 
   /** Waits until the controlled set has a master, and this many members in sync. */
   inSync(count: number): Promise<void> {
-    return eventually(async () => {
+    return sparingly(async () => {
       const { out } = await this.rmq.run(["doctor", "--json", ...this.arguments]);
       const wanted = count === 1 ? "setWithoutStandby" : "setOk";
       return JSON.parse(out).checks.some(({ code, values }) =>

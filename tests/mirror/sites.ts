@@ -18,7 +18,7 @@ import { topicConfigOf } from "../../src/requests/topics.ts";
 import { assertDocumented, type Outcome, Rmq } from "../cli/admin/rmq.ts";
 import { type BrokerSet, type Member, newBrokerSet } from "../harness/broker_set.ts";
 import { type Sending, sendRequest } from "../harness/requests.ts";
-import { eventually } from "../harness/until.ts";
+import { sparingly } from "../harness/until.ts";
 
 const TIMEOUT_MS = 60_000;
 
@@ -120,7 +120,7 @@ export class Mirrors {
   /** Resolves once the target has all that the source has now. */
   async caughtUp(way = {}, setCount = 1): Promise<void> {
     const sinceMs = Date.now();
-    await eventually(async () => {
+    await sparingly(async () => {
       const sets: { completeMs: number }[] =
         JSON.parse((await this.command("status", ["--json"], way)).out).sets;
       return sets.length === setCount && sets.every(({ completeMs }) => completeMs > sinceMs);

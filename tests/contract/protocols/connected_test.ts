@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Cluster } from "../../../src/admin/cluster.ts";
+import { connectedClients } from "../../../src/admin/connected.ts";
 import { VERSION } from "../../../src/base/version.ts";
 import { openConsole } from "../../../src/cli/server/console.ts";
 import { Consumer } from "../../../src/client/mod.ts";
@@ -71,7 +73,13 @@ async function withClients(use: (scene) => Promise<void>) {
     defer(() => jms.drop());
     await jms.receive("orders");
     const list = async (...args: string[]) => (await rmq.json("client", "list", ...args)).clients;
-    await eventually(async () => (await list("behind")).length === 1);
+    const view = new Cluster({ nameServers, credentials: ROOT, timeoutMs: 30_000 });
+    defer(() => view.close());
+    // The command would measure rates for a second.
+    await eventually(async () => {
+      const { clients } = await connectedClients(view, {}, { contains: "behind" }, { limit: 1, sampleMs: 0 });
+      return clients.length === 1;
+    });
     const joinAsProducer = () => grpc(`127.0.0.1:${proxy.port}`, "shop", "JAVA", "5.0.8").join("orders");
     await use({ joinAsProducer, rmq, rmqAs, list, nameServers, defer, direct, streams, device, jms });
   } finally {
