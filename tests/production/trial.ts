@@ -31,7 +31,7 @@ export function adminOnly(run: Case): Case {
 }
 
 export const REFUSAL = /NO_PERMISSION|no permission|super user|may not|needs the right/i;
-const TEMPORARY = "shop-tmp";
+export const TEMPORARY = "shop-tmp";
 let nameCount = 0;
 
 export class Trial {
@@ -41,6 +41,8 @@ export class Trial {
   /** The sets that run. */
   readonly sets: readonly SetName[];
   expectsRefusal = false;
+  /** Lets the other cases create their topics and groups first; see `declareStagedCases`. */
+  giveWay = () => Promise.resolve();
 
   constructor(readonly shop: Shop, circumstance: Circumstance) {
     this.isTeam = circumstance === "team";
@@ -189,6 +191,43 @@ export function declareCases(test: ProductionTest<Shop>, cases: Cases, circumsta
       await run(new Trial(shop, circumstance));
     });
   }
+}
+
+/**
+ * Like `declareCases`, but the first test runs every case up to its `giveWay`, one after the other. The console
+ * then learns of all their topics and groups in one round, instead of one round for each case.
+ */
+export function declareStagedCases(
+  test: ProductionTest<Shop>,
+  cases: Cases,
+  circumstance: Circumstance,
+): void {
+  const beginAll = async (shop: Shop) => {
+    const rests: (() => Promise<void>)[] = [];
+    for (const run of Object.values(cases)) rests.push(await begin(run, new Trial(shop, circumstance)));
+    return rests;
+  };
+  let begun: ReturnType<typeof beginAll> | undefined;
+  const staged = Object.keys(cases).map((name, at): [string, Case] => [name, async ({ shop }) => {
+    const rests = await (begun ??= beginAll(shop));
+    await rests[at]();
+  }]);
+  declareCases(test, Object.fromEntries(staged), circumstance);
+}
+
+/** Runs a case until it gives way or ends. @returns a function that runs the rest, and throws the case's error */
+async function begin(run: Case, trial: Trial): Promise<() => Promise<void>> {
+  const [halted, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  trial.giveWay = () => {
+    halted.resolve();
+    return resumed.promise;
+  };
+  const ended = run(trial);
+  await Promise.race([halted.promise, ended.catch(() => {})]);
+  return () => {
+    resumed.resolve();
+    return ended;
+  };
 }
 
 /** One key of each item. */

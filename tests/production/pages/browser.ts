@@ -9,7 +9,7 @@ import { setTimeout } from "node:timers/promises";
 import { type Page, Visitor } from "../../console/scene.ts";
 import type { Account, Production } from "../../harness/production.ts";
 import { eventually } from "../../harness/until.ts";
-import type { Trial } from "../trial.ts";
+import { TEMPORARY, type Trial } from "../trial.ts";
 
 const RELOAD_MS = 1000;
 
@@ -76,6 +76,7 @@ export async function changeAll(t: Trial, path: string, form = {}, typed = ""): 
 export async function previewOf(t: Trial, path: string, form: Record<string, string>): Promise<Page> {
   const visitor = await visitorOf(t);
   // The console learns of a new topic or group in its next round.
+  if (path.includes(TEMPORARY)) await t.giveWay();
   await eventually(async () =>
     (await visitor.get(path)).status !== 404 || await setTimeout(RELOAD_MS, false)
   );
