@@ -105,6 +105,23 @@ test("a source that loses messages and uses their offsets again has its new ones
   assert.equal((await mirrors.json("status")).sets[0].sourceLosses, 2);
 });
 
+test("a source whose clock is behind after a loss has its new messages copied", async (context) => {
+  await using sites = await twoSites();
+  const { east, west, mirrors } = sites;
+  const [old, fresh] = [numbered("old", 10), numbered("new", 2)];
+  await east.send("orders", old);
+  await mirrors.copy("orders");
+  const [originals] = await readTopic(east, "orders");
+  await east.loseLogFrom(originals[0].physicalOffset);
+  const bornTimestamp = String(Date.now());
+  const behindMs = originals[0].storeTimestampMs - 30_000;
+  const clock = context.mock.method(Date, "now", () => behindMs);
+  await east.send("orders", fresh, { header: { bornTimestamp } }).finally(() => clock.mock.restore());
+  assert.equal((await readTopic(east, "orders"))[0][0].storeTimestampMs, behindMs);
+  await mirrors.copy("orders");
+  assert.deepEqual(await west.bodies("orders"), [...old, ...fresh]);
+});
+
 test("messages that the source deletes first are counted", async () => {
   await using sites = await twoSites({
     eastPairs: ["fileReservedTime=0", "cleanResourceInterval=100", "flushConsumeQueueThoroughInterval=100"],
