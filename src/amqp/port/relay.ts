@@ -122,9 +122,13 @@ export class Relay {
       garbage.onTraffic(chunk.length);
       post({ kind: "received", id, bytes: postable([chunk]) });
       client.unconsumedBytes += chunk.length;
-      const isFull = client.unconsumedBytes > MAX_UNCONSUMED_BYTES;
-      if (isFull || mustDeferInput(chunk)) socket.pause();
-      if (isFull) requests.set(client.unconsumedBytes);
+      if (isFull(client)) {
+        socket.pause();
+        requests.set(client.unconsumedBytes);
+      } else if (mustDeferInput(chunk)) {
+        socket.pause();
+        resumeLater(client);
+      }
     };
     post({ kind: "opened", id, host });
     if (first.length > 0) onData(first);
@@ -252,9 +256,9 @@ export class Relay {
       client.named = event;
     } else if (event.kind === "consumed") {
       client.unconsumedBytes -= event.byteCount;
-      if (client.unconsumedBytes > MAX_UNCONSUMED_BYTES) return;
+      if (isFull(client)) return;
       client.requests.set(0);
-      if (socket.isPaused()) resumeInputLater(() => socket.resume());
+      if (socket.isPaused()) resumeLater(client);
     } else {
       socket.end();
       const linger = this.#broker.clock.after(LINGER_MS, () => socket.destroy());
@@ -318,4 +322,14 @@ export class Relay {
     };
     post({ kind: "settings", settings: settings as WorkerSettings });
   }
+}
+
+function isFull({ unconsumedBytes }: Client): boolean {
+  return unconsumedBytes > MAX_UNCONSUMED_BYTES;
+}
+
+function resumeLater(client: Client): void {
+  resumeInputLater(() => {
+    if (!isFull(client)) client.socket.resume();
+  });
 }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { Buffer } from "node:buffer";
+import { busyTurns } from "../../harness/busy_turns.ts";
 import { until } from "../../harness/until.ts";
 import { contract } from "./contract.ts";
 import { DIFFERENCES } from "./differences.ts";
@@ -27,6 +28,16 @@ contract("body, tag, properties and order are kept", (each) =>
     for (const body of numbers) await pair.send({ body });
     await pair.receive("5");
     assert.deepEqual(pair.bodies.slice(4), numbers);
+  }));
+
+contract("a connection whose input has to wait for others is read again", (each) =>
+  each(async (pair) => {
+    await pair.listen();
+    using _busy = busyTurns();
+    for (let count = 0; count < 3; count++) {
+      const body = Buffer.from(crypto.getRandomValues(new Uint8Array(20_000)));
+      assert.ok(body.equals((await pair.pass({ body })).body));
+    }
   }));
 
 contract("a body above maxMessageSize is refused", (each, world) =>
