@@ -80,11 +80,12 @@ function testFiles(path: string): string[] {
     .flatMap((name) => testFiles(join(path, name)));
 }
 
-/** These files run many servers, whose elections and handshakes time out on a small share of a core. */
+/** These files run many servers or clients, whose elections and handshakes time out on a small share of a core. */
 const WHOLE_CLUSTERS = [
   /^tests\/production\/(?!coverage)/,
   /\/(everything|deployment)\/(everything|deployment|up)_test/,
   /^tests\/interop\/dledger_import_test/,
+  /^tests\/bench\/limits\//,
 ];
 
 function kindOf(file: string, source: string): Kind {
