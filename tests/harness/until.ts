@@ -3,7 +3,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 
 /** Generous, because a step of milliseconds can take many seconds on a busy machine. */
 const PATIENCE_MS = 60_000;
-const MAX_PAUSE_MS = 250;
+const MAX_BACKOFF_MS = 250;
 
 /** Waits until `condition` holds. @throws Error when it does not within `timeoutMs` */
 export async function until(condition: () => boolean, timeoutMs = PATIENCE_MS): Promise<void> {
@@ -26,20 +26,26 @@ export async function settled(value: () => unknown, quietMs = 100): Promise<void
 }
 
 /** Like `until`, for an asynchronous condition. Polls every 20 ms. */
-export async function eventually(condition: () => Promise<boolean>, timeoutMs = PATIENCE_MS): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
-  while (!await condition()) {
-    if (performance.now() > endMs) throw new Error(`still not so after ${timeoutMs} ms: ${condition}`);
-    await setTimeout(20);
-  }
+export function eventually(condition: () => Promise<boolean>, timeoutMs = PATIENCE_MS): Promise<void> {
+  return poll(condition, timeoutMs, 0);
 }
 
 /** Like `eventually`, for a condition that costs much processor time. Polls less often the longer it waits. */
 export function sparingly(condition: () => Promise<boolean>): Promise<void> {
+  return poll(condition, PATIENCE_MS, MAX_BACKOFF_MS);
+}
+
+async function poll(
+  condition: () => Promise<boolean>,
+  timeoutMs: number,
+  maxBackoffMs: number,
+): Promise<void> {
   const startMs = performance.now();
-  const pause = () => setTimeout(Math.min((performance.now() - startMs) / 4, MAX_PAUSE_MS), false);
-  const paced = async () => await condition() || await pause();
-  return eventually(Object.assign(paced, { toString: () => String(condition) }));
+  while (!await condition()) {
+    const waitedMs = performance.now() - startMs;
+    if (waitedMs > timeoutMs) throw new Error(`still not so after ${timeoutMs} ms: ${condition}`);
+    await setTimeout(20 + Math.min(waitedMs / 4, maxBackoffMs));
+  }
 }
 
 /** Waits for `count` turns of the event loop. */
