@@ -87,7 +87,8 @@ networkTest("a device returns from a master that has joined during the outage", 
   assert.deepEqual(await (await connect(c, "device", KEPT)).received(2), ["before", "between"]);
 });
 
-networkTest("a device returns from a master that has never heard of the absent one", [], async (network) => {
+/** The master `a` has stopped with a waiting message for the device, before `b` has started. */
+async function strangers(network) {
   const a = await network.add("a");
   const first = await connect(a, "device", KEPT);
   await first.subscribe("t");
@@ -95,6 +96,11 @@ networkTest("a device returns from a master that has never heard of the absent o
   await (await connect(a, "p")).publish("t", "before");
   await a.stop();
   const b = await network.add("b");
+  return { a, b };
+}
+
+networkTest("a device returns from a master that has never heard of the absent one", [], async (network) => {
+  const { a, b } = await strangers(network);
   const device = await connect(b, "device", KEPT);
   await device.subscribe("t");
   await network.restart(a);
@@ -103,13 +109,7 @@ networkTest("a device returns from a master that has never heard of the absent o
 });
 
 networkTest("a master that restarts still asks an unknown one for older sessions", [], async (network) => {
-  const a = await network.add("a");
-  const first = await connect(a, "device", KEPT);
-  await first.subscribe("t");
-  await first.disconnect();
-  await (await connect(a, "p")).publish("t", "before");
-  await a.stop();
-  const b = await network.add("b");
+  const { a, b } = await strangers(network);
   await (await connect(b, "device", KEPT)).subscribe("t");
   await network.restart(b);
   const device = await connect(b, "device", KEPT);
