@@ -50,8 +50,6 @@ export class Batch {
 /** 1 for ASCII characters that need no escape in JSON. */
 const IS_PLAIN = new Uint8Array(128).map((_, char) => char >= 0x20 && char !== 0x22 && char !== 0x5c ? 1 : 0);
 
-const HEX_DIGITS = Buffer.from("0123456789ABCDEF");
-
 export class ByteWriter {
   /** The current buffer and write position. `reserve` may change both. */
   bytes: Buffer = NO_BYTES;
@@ -163,20 +161,6 @@ export class ByteWriter {
       rest = next;
     }
     this.at = end;
-  }
-
-  /** A non-negative integer as 16 uppercase hex digits. */
-  hex64(value: number): void {
-    this.reserve(16);
-    this.#hex32(Math.floor(value / 0x100000000));
-    this.#hex32(value | 0);
-  }
-
-  #hex32(value: number): void {
-    const bytes = this.bytes;
-    let at = this.at;
-    for (let shift = 28; shift >= 0; shift -= 4) bytes[at++] = HEX_DIGITS[value >>> shift & 0xf];
-    this.at = at;
   }
 
   utf8(text: string): void {

@@ -28,7 +28,7 @@ const HEX_PAIRS = new Uint16Array(256).map((_, byte) =>
  */
 export class AnswerTemplate {
   readonly #host: StoredHost;
-  readonly #idPrefix: Uint8Array;
+  readonly #idBytes: number;
   /** An address and a port take a whole number of words. */
   readonly #idPrefixWords: Int32Array;
   readonly #single: Template;
@@ -39,7 +39,7 @@ export class AnswerTemplate {
   constructor(host: StoredHost, readonly commonFields: Readonly<Fields>) {
     this.#host = host;
     const prefix = Buffer.from(hostPrefix(host));
-    this.#idPrefix = prefix;
+    this.#idBytes = prefix.length + OFFSET_DIGITS;
     this.#idPrefixWords = new Int32Array(prefix.length / 4).map((_, word) => prefix.readInt32LE(word * 4));
     const fields = { ...commonFields, msgId: GAP, queueId: GAP, queueOffset: GAP };
     this.#single = new Template({ ...fields, transactionId: GAP }, 5);
@@ -78,10 +78,9 @@ export class AnswerTemplate {
     keyEnd: number,
   ): void {
     const [start, afterId, afterQueueId, afterOffset, afterKey, end] = this.#single.pieces;
-    this.#single.begin(writer, this.#idPrefix.length + OFFSET_DIGITS + keyEnd - keyStart);
+    this.#single.begin(writer, this.#idBytes + keyEnd - keyStart);
     writer.raw(start);
-    writer.short(this.#idPrefix, 0, this.#idPrefix.length);
-    writer.hex64(physicalOffset);
+    this.#writeId(writer, physicalOffset);
     writer.short(afterId, 0, afterId.length);
     writer.decimal(queueId);
     writer.short(afterQueueId, 0, afterQueueId.length);
@@ -104,9 +103,12 @@ export class AnswerTemplate {
   ): void {
     const template = uniqueKey === undefined ? this.#batch : this.#innerBatch;
     const [start, afterIds, afterQueueId, afterOffset, afterKey] = template.pieces;
-    template.begin(writer, physicalOffsets.length * (this.#idPrefix.length + OFFSET_DIGITS + 1));
+    template.begin(writer, physicalOffsets.length * (this.#idBytes + 1));
     writer.raw(start);
-    this.#writeIds(writer, physicalOffsets);
+    for (let index = 0; index < physicalOffsets.length; index++) {
+      if (index > 0) writer.bytes[writer.at++] = COMMA;
+      this.#writeId(writer, physicalOffsets[index]);
+    }
     writer.raw(afterIds);
     writer.decimal(queueId);
     writer.raw(afterQueueId);
@@ -121,23 +123,19 @@ export class AnswerTemplate {
     finishFrame(writer);
   }
 
-  /** Writes message ids separated by commas, four digits at a time, into reserved space. */
-  #writeIds(writer: ByteWriter, physicalOffsets: readonly number[]): void {
+  /** Writes a message id, four digits at a time, into reserved space. */
+  #writeId(writer: ByteWriter, physicalOffset: number): void {
     const { bytes } = writer;
     const prefix = this.#idPrefixWords;
     let { at } = writer;
-    for (let index = 0; index < physicalOffsets.length; index++) {
-      if (index > 0) bytes[at++] = COMMA;
-      for (let word = 0; word < prefix.length; word++, at += 4) bytes.writeInt32LE(prefix[word], at);
-      const high = physicalOffsets[index] / 0x100000000 | 0;
-      const low = physicalOffsets[index] | 0;
-      bytes.writeInt32BE(hexDigits(high >>> 16), at);
-      bytes.writeInt32BE(hexDigits(high), at + 4);
-      bytes.writeInt32BE(hexDigits(low >>> 16), at + 8);
-      bytes.writeInt32BE(hexDigits(low), at + 12);
-      at += OFFSET_DIGITS;
-    }
-    writer.at = at;
+    for (let word = 0; word < prefix.length; word++, at += 4) bytes.writeInt32LE(prefix[word], at);
+    const high = physicalOffset / 0x100000000 | 0;
+    const low = physicalOffset | 0;
+    bytes.writeInt32BE(hexDigits(high >>> 16), at);
+    bytes.writeInt32BE(hexDigits(high), at + 4);
+    bytes.writeInt32BE(hexDigits(low >>> 16), at + 8);
+    bytes.writeInt32BE(hexDigits(low), at + 12);
+    writer.at = at + OFFSET_DIGITS;
   }
 }
 
