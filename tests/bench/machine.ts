@@ -51,13 +51,16 @@ export async function comesToRest(pids: Pids, maxMs: number): Promise<boolean> {
   return false;
 }
 
-/** The CPU time of each compiler thread of the JVMs among the processes, in seconds by thread. */
+/** The names of the compiler threads of a JVM and of Bun. */
+const COMPILER_THREAD = /^(C[12] Compiler|JITWorker)/;
+
+/** The CPU time of each compiler thread of the processes, in seconds by thread. */
 export function compilerSeconds(pids: readonly number[]): Map<string, number> {
   const seconds = new Map<string, number>();
   const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((id) => `${pid}/task/${id}`));
   for (const thread of threads) {
     try {
-      if (!/^C[12] Compiler/.test(readFileSync(`/proc/${thread}/comm`, "utf8"))) continue;
+      if (!COMPILER_THREAD.test(readFileSync(`/proc/${thread}/comm`, "utf8"))) continue;
       const [user, system] = processTimes(thread);
       seconds.set(thread, user + system);
     } catch {

@@ -27,7 +27,7 @@ export interface WarmUp {
   readonly isSteady: boolean;
   /** Messages per second in each window, in order. */
   readonly rates: readonly number[];
-  /** The share of a core that a JVM's compilers used in the last windows. */
+  /** The share of a core that the server's compilers used in the last windows. */
   readonly compilerShare: number;
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Loads a server until its rate has stopped rising and, in a JVM, the compilers have little left to do. */
+/** Loads a server until its rate has stopped rising and its compilers have little left to do. */
 import { median } from "../figures.ts";
 import { compilerSeconds } from "../machine.ts";
 import type { WarmUp } from "./results.ts";

@@ -47,7 +47,7 @@ export interface Contender {
 }
 
 /** For each process: the compilers of a cluster share the cores with each other and with the load. */
-const MAX_WARM_UP_SECONDS = { rmq: 20, Apache: 150, NATS: 12, Kafka: 120, floor: 8 };
+const MAX_WARM_UP_SECONDS = { rmq: 40, Apache: 150, NATS: 12, Kafka: 120, floor: 8 };
 /** With the time that a server must rest, this covers the flush interval of both brokers. */
 const DEFERRED_MS = 250;
 const MAX_DEFERRED_MS = 8000;
