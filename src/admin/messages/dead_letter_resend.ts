@@ -22,7 +22,7 @@ import { membershipOf } from "../groups/group_facts.ts";
 import { groupConfigs } from "../../requests/groups.ts";
 import { type Letter, type LetterChoice, selectLetters } from "./letter_selection.ts";
 import { plainBody } from "./message_body.ts";
-import { propertiesOf } from "./message_copy.ts";
+import { propertiesOf, unconfirmedCopy } from "./message_copy.ts";
 import { withProducer } from "./message_sending.ts";
 import { type PopRetryPlace, popRetryPlaceOf, resendToPopRetry } from "./pop_resend.ts";
 import { describeError } from "../checks/sentences.ts";
@@ -125,7 +125,8 @@ async function sendCopy(producer: Producer, resend: Resend, letter: Letter): Pro
     return { letter, topic, newMessageId: await resendToPopRetry(place, message, body, properties) };
   }
   const keys = message.properties.get(Property.KEYS);
-  const { messageId } = await producer.send({ topic, body, tags: message.tags, keys, properties });
+  const { status, messageId } = await producer.send({ topic, body, tags: message.tags, keys, properties });
+  if (status !== "SEND_OK") throw unconfirmedCopy(status);
   return { letter, topic, newMessageId: messageId };
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The properties of a stored message that belong into a copy that is sent anew. */
+/** A copy of a stored message that is sent anew: its properties, and the error if it is not durable. */
 import { DEDUP_KEY } from "../../protocol/dedup.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { DEAD_LETTER_CAUSE } from "../../protocol/message/retry_topic.ts";
@@ -45,4 +45,12 @@ export function propertiesOf(message: ReceivedMessage, isToTopic: boolean): Reco
   properties[Property.ORIGIN_MESSAGE_ID] ??= message.messageId;
   if (isToTopic) delete properties[Property.RETRY_TOPIC];
   return properties;
+}
+
+/** A crash or a failover can still lose such a copy, so its original must not count as resent. */
+export function unconfirmedCopy(status: string): Error {
+  return new Error(
+    `the copy is stored, but its durability is not confirmed (${status}); ` +
+      "resend it when the broker is healthy, which may deliver it twice",
+  );
 }

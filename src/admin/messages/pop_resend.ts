@@ -14,6 +14,7 @@ import type { Broker, Cluster } from "../cluster.ts";
 import { groupConfigs } from "../../requests/groups.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import { topicConfigOf } from "../../requests/topics.ts";
+import { unconfirmedCopy } from "./message_copy.ts";
 
 export interface PopRetryPlace {
   readonly master: Broker;
@@ -78,6 +79,8 @@ export async function resendToPopRetry(
     properties: encodeProperties(properties),
   });
   const response = await answerTo(master, RequestCode.SEND_MESSAGE_V2, encodeSendV2(request), body);
-  if (sendOutcomeOf(response.code) === undefined) throw refusal(response);
+  const outcome = sendOutcomeOf(response.code);
+  if (outcome === undefined) throw refusal(response);
+  if (outcome !== "STORED") throw unconfirmedCopy(outcome);
   return messageId;
 }
