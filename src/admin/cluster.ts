@@ -362,7 +362,7 @@ export class Cluster {
   }
 
   /** For producers that a command starts. An operator wants to hear of a failure at once. */
-  get producerOptions(): Pick<ClusterOptions, "nameServers" | "credentials" | "tls"> & {
+  get producerOptions(): Pick<ClusterOptions, "nameServers" | "credentials" | "tls" | "timeoutMs"> & {
     group: string;
     failoverTimeoutMs: 0;
   } {
@@ -372,6 +372,7 @@ export class Cluster {
       group: "RMQ_CLI_PRODUCER",
       credentials: this.#credentials,
       tls: this.tls,
+      timeoutMs: this.#timeoutMs,
       failoverTimeoutMs: 0,
     };
   }

@@ -171,7 +171,6 @@ export class Bench {
       topic,
       runId: this.#runId,
       masters: masters.map(([{ address }, queueCount]) => ({ address, queueCount })),
-      timeoutMs: masters[0][0].timeoutMs,
       pace: this.#pace,
       meter: this.#sent,
     });

@@ -76,6 +76,7 @@ export const messageSendCommand = adminCommand({
       isStopped = true;
     });
     let sent = 0;
+    let unconfirmedCount = 0;
     let dueMs: number | undefined;
     try {
       for (let round = 0; round < count && !isStopped; round++) {
@@ -83,6 +84,7 @@ export const messageSendCommand = adminCommand({
           if (isStopped) break;
           const result = await producer.send(withContent(message, content));
           sent++;
+          if (result.status !== "SEND_OK") unconfirmedCount++;
           dueMs = await dueMsOn(result.brokerName);
           if (out.isJson) await out.jsonLine({ ...resultJson(result), dueMs: dueMs ?? null });
           else if (contents.length * count <= MAX_LISTED) await out.line(resultLine(message, result, dueMs));
@@ -97,11 +99,9 @@ export const messageSendCommand = adminCommand({
       producer.stop();
     }
     if (!out.isJson && contents.length * count > MAX_LISTED) {
-      await out.line(
-        `Sent ${counted(sent, "message")}${
-          dueMs === undefined ? "" : `, the last due at ${dueText(dueMs)}`
-        }.`,
-      );
+      const due = dueMs === undefined ? "" : `, the last due at ${dueText(dueMs)}`;
+      const note = unconfirmedCount === 0 ? "" : ` (${unconfirmedCount} ${UNCONFIRMED})`;
+      await out.line(`Sent ${counted(sent, "message")}${due}${note}.`);
     }
     return isStopped ? 1 : 0;
   },
@@ -109,6 +109,7 @@ export const messageSendCommand = adminCommand({
 
 /** Above this many messages, only a total is printed. */
 const MAX_LISTED = 100;
+const UNCONFIRMED = "stored, but durability is not confirmed";
 
 async function bodiesOf(
   body: string | undefined,
@@ -219,7 +220,7 @@ function resultLine(
   dueMs: number | undefined,
 ): string {
   const { status, messageId, brokerName, queueId, queueOffset, recallHandle } = result;
-  const note = status === "SEND_OK" ? "" : ` (${status}: stored, but durability is not confirmed)`;
+  const note = status === "SEND_OK" ? "" : ` (${status}: ${UNCONFIRMED})`;
   if (dueMs === undefined && delayLevel === undefined && recallHandle === undefined) {
     return `Sent ${messageId} to ${brokerName}, queue ${queueId}, offset ${queueOffset}${note}`;
   }

@@ -7,7 +7,7 @@ import type { Target } from "./target.ts";
 const POLL_MS = 500;
 
 export async function probe({ cluster, broker, token, ended }: Target): Promise<number> {
-  const producer = new Producer({ ...cluster.producerOptions, timeoutMs: broker.timeoutMs, retries: 0 });
+  const producer = new Producer({ ...cluster.producerOptions, retries: 0 });
   ended.addEventListener("abort", () => void producer.stop({ signal: ended }));
   const startMs = performance.now();
   const message = { topic: PROBE_TOPIC, body: token, tags: token, brokerName: broker.name };
