@@ -65,7 +65,9 @@ export class Shop {
 
   /** Only the team's user. */
   static async empty(production: Production): Promise<Shop> {
-    return new Shop(production, await production.createUser("shop", ...TEAM_RIGHTS));
+    const shop = new Shop(production, await production.createUser("shop", ...TEAM_RIGHTS));
+    await shop.#waitForRightsAtProxy();
+    return shop;
   }
 
   static async open(production: Production): Promise<Shop> {
@@ -127,10 +129,26 @@ export class Shop {
     await consumer.stop();
   }
 
+  #proxyClient(): TestClient {
+    const { accessKey, secretKey } = this.team.credentials;
+    return sign(new TestClient(`https://${this.production.proxy.grpc}`), accessKey, secretKey);
+  }
+
+  /** The proxy copies users once a second. This call changes nothing, and needs the last of `TEAM_RIGHTS`. */
+  async #waitForRightsAtProxy(): Promise<void> {
+    const client = this.#proxyClient();
+    const request = { group: { name: "JMS_shop-unused" } };
+    try {
+      await eventually(async () => await client.code("notifyClientTermination", request) === "OK");
+    } finally {
+      await client.close();
+    }
+  }
+
   /** A gRPC push consumer behind the proxy, which receives only when it is told to. */
   async joinProxy(group: string, topic: string): Promise<TestClient> {
-    const { production, team: { credentials: { accessKey, secretKey } } } = this;
-    const client = sign(new TestClient(`https://${production.proxy.grpc}`), accessKey, secretKey);
+    const { production } = this;
+    const client = this.#proxyClient();
     production.defer(() => client.close());
     await client.join(topic, group);
     const heartbeat = { group: { name: group }, clientType: ClientType.PUSH_CONSUMER };
