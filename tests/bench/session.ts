@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
+import { atExit } from "../interop/child.ts";
 import { runAct } from "./client_acts.ts";
 import type { Figures, PeerResults } from "./figures.ts";
 import { fillBacklog, type LoadReport, readBacklog, runLoad, runWorkload, troublesOf } from "./generator.ts";
@@ -34,8 +35,10 @@ export interface Session {
 export async function inWorkshop<T>(parent: string, use: (directory: string) => Promise<T>): Promise<T> {
   mkdirSync(parent, { recursive: true });
   const directory = mkdtempSync(join(parent, "bench-"));
-  const forget = () => rmSync(directory, { recursive: true, force: true });
-  for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => (forget(), process.exit(1)));
+  const forget = () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+  // This runs after the cleanup that kills the servers, which would otherwise create new files.
+  atExit(forget);
+  for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => process.exit(1));
   try {
     return await use(directory);
   } finally {
