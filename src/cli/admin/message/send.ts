@@ -15,6 +15,7 @@ import { adminCommand, numberOption, pairOption, topicOperand } from "../command
 import type { Cluster } from "../../../admin/cluster.ts";
 import { type Imported, importedMessages } from "../../../admin/messages/message_import.ts";
 import { delayLevelsOf, previewSend } from "../../../admin/messages/message_sending.ts";
+import { withContext } from "../contexts.ts";
 import { dueTexts } from "../../../admin/messages/whereabouts_text.ts";
 
 const options = {
@@ -37,7 +38,7 @@ const options = {
 export const messageSendCommand = adminCommand({
   name: "send",
   summary: "Send messages",
-  help: "The body is taken from BODY, --file or standard input.",
+  help: "The body is taken from BODY, --file or standard input. Without --timeout, each try waits 3 s.",
   operands: [topicOperand, { name: "BODY", isOptional: true }],
   options,
   examples: [
@@ -70,7 +71,9 @@ export const messageSendCommand = adminCommand({
     };
     await previewSend(cluster, message);
     const dueMsOn = dueTimes(cluster, message);
-    const producer = new Producer(cluster.producerOptions);
+    const hasTimeout = withContext(given, surroundings.environment).timeout !== undefined;
+    const timeoutMs = hasTimeout ? cluster.producerOptions.timeoutMs : SEND_TIMEOUT_MS;
+    const producer = new Producer({ ...cluster.producerOptions, timeoutMs });
     let isStopped = false;
     void surroundings.stopRequested.then(() => {
       isStopped = true;
@@ -107,6 +110,8 @@ export const messageSendCommand = adminCommand({
   },
 });
 
+/** Not above a broker's wait for its disk or slave, so that scripts get exit status 1 when either hangs. */
+const SEND_TIMEOUT_MS = 3000;
 /** Above this many messages, only a total is printed. */
 const MAX_LISTED = 100;
 const UNCONFIRMED = "stored, but durability is not confirmed";

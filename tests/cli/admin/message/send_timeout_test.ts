@@ -20,6 +20,17 @@ test("message send waits for a slow broker as long as --timeout says, and stores
     assert.equal(next.queueOffset, slow.queueOffset + 1);
   }));
 
+test("without --timeout, message send fails for a broker that is slower than a producer's timeout", () =>
+  Site.with(async (site) => {
+    const broker = await site.broker("broker-a", "flushDiskType=SYNC_FLUSH", "syncFlushTimeout=60000");
+    await site.topic("orders");
+    const hanging = broker.disk.hanging = Promise.withResolvers();
+    site.defer(() => hanging.resolve());
+    const { status, err } = await site.rmq.run(["message", "send", "orders", "x"]);
+    assert.match(err, /did not answer within 3000 ms/);
+    assert.equal(status, 1);
+  }));
+
 test("the total of many sends counts those that the broker did not confirm in time", () =>
   Site.with(async (site) => {
     const broker = await site.broker("broker-a", "flushDiskType=SYNC_FLUSH", "syncFlushTimeout=1");
