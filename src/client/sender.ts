@@ -41,7 +41,7 @@ export interface Sent {
   address: string;
 }
 
-const STATUS: Record<SendOutcome, SendResult["status"]> = {
+export const SEND_STATUS: Record<SendOutcome, SendResult["status"]> = {
   STORED: "SEND_OK",
   FLUSH_TIMEOUT: "FLUSH_DISK_TIMEOUT",
   SLAVE_TIMEOUT: "FLUSH_SLAVE_TIMEOUT",
@@ -130,7 +130,7 @@ export class Sender {
     // A slave refuses with the code that, with an id, means "stored".
     if (outcome === undefined || answer.fields?.msgId === undefined) throw refusal(answer);
     const { msgId: offsetMessageId, queueId, queueOffset, recallHandle } = sendResponse.decode(answer.fields);
-    const status = STATUS[outcome];
+    const status = SEND_STATUS[outcome];
     return {
       result: { status, messageId, offsetMessageId, brokerName, queueId, queueOffset, recallHandle },
       address,

@@ -7,6 +7,7 @@ import { isJmsGroup } from "../../protocol/jms_groups.ts";
 import { boundTopicOf } from "../../protocol/lite.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { letterOriginOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { RemotingIoError } from "../../remoting/errors.ts";
 import type { Producer } from "../../client/producer.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Cluster } from "../cluster.ts";
@@ -22,7 +23,7 @@ import { membershipOf } from "../groups/group_facts.ts";
 import { groupConfigs } from "../../requests/groups.ts";
 import { type Letter, type LetterChoice, selectLetters } from "./letter_selection.ts";
 import { plainBody } from "./message_body.ts";
-import { propertiesOf, unconfirmedCopy } from "./message_copy.ts";
+import { propertiesOf, UnconfirmedCopyError } from "./message_copy.ts";
 import { withProducer } from "./message_sending.ts";
 import { type PopRetryPlace, popRetryPlaceOf, resendToPopRetry } from "./pop_resend.ts";
 import { describeError } from "../checks/sentences.ts";
@@ -40,6 +41,12 @@ export interface Resend {
   readonly targets: ReadonlyMap<Letter, string | undefined>;
   /** For a JMS group on brokers that don't resend themselves: where the copies go, by their original topic. */
   readonly popPlaces: ReadonlyMap<string | undefined, PopRetryPlace>;
+}
+
+/** What the pages of one resend share. */
+export interface ResendRun {
+  /** A copy may be stored while its letter stays open. A second run doubles each such copy, so no more are sent. */
+  hasCopyInDoubt: boolean;
 }
 
 interface Sent extends LetterOutcome {
@@ -73,7 +80,11 @@ export async function planResend(
   return { group, letters, isToTopic, targets, popPlaces };
 }
 
-export async function applyResend(cluster: Cluster, resend: Resend) {
+export async function applyResend(
+  cluster: Cluster,
+  resend: Resend,
+  run: ResendRun = { hasCopyInDoubt: false },
+) {
   const outcomes: Sent[] = [];
   await withProducer(cluster, async (producer) => {
     for (const batch of batchesOf(resend.group, resend.letters)) {
@@ -81,7 +92,7 @@ export async function applyResend(cluster: Cluster, resend: Resend) {
       outcomes.push(
         ...await (isByBroker
           ? settleBatch(resend.group, batch, "resend")
-          : sendBatch(producer, resend, batch)),
+          : sendBatch(producer, resend, batch, run)),
       );
     }
   });
@@ -94,14 +105,24 @@ export async function applyResend(cluster: Cluster, resend: Resend) {
   return { resent, failed: failuresOf(outcomes) };
 }
 
-async function sendBatch(producer: Producer, resend: Resend, batch: readonly Letter[]): Promise<Sent[]> {
+async function sendBatch(
+  producer: Producer,
+  resend: Resend,
+  batch: readonly Letter[],
+  run: ResendRun,
+): Promise<Sent[]> {
   const outcomes = new Map<Letter, Sent>();
   for (const letter of batch) {
-    const outcome = await sendCopy(producer, resend, letter).catch((error) => ({
-      letter,
-      error: describeError(error),
-    }));
-    outcomes.set(letter, outcome);
+    if (run.hasCopyInDoubt) {
+      outcomes.set(letter, { letter, error: "not sent, because an earlier copy was not confirmed" });
+      continue;
+    }
+    try {
+      outcomes.set(letter, await sendCopy(producer, resend, letter));
+    } catch (error) {
+      run.hasCopyInDoubt = error instanceof UnconfirmedCopyError || error instanceof RemotingIoError;
+      outcomes.set(letter, { letter, error: describeError(error) });
+    }
   }
   const sent = batch.filter((letter) => letter.isTracked && outcomes.get(letter)!.error === undefined);
   for (const { letter, error } of sent.length === 0 ? [] : await settleBatch(resend.group, sent, "mark")) {
@@ -126,7 +147,7 @@ async function sendCopy(producer: Producer, resend: Resend, letter: Letter): Pro
   }
   const keys = message.properties.get(Property.KEYS);
   const { status, messageId } = await producer.send({ topic, body, tags: message.tags, keys, properties });
-  if (status !== "SEND_OK") throw unconfirmedCopy(status);
+  if (status !== "SEND_OK") throw new UnconfirmedCopyError(status);
   return { letter, topic, newMessageId: messageId };
 }
 

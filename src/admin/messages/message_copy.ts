@@ -48,9 +48,11 @@ export function propertiesOf(message: ReceivedMessage, isToTopic: boolean): Reco
 }
 
 /** A crash or a failover can still lose such a copy, so its original must not count as resent. */
-export function unconfirmedCopy(status: string): Error {
-  return new Error(
-    `the copy is stored, but its durability is not confirmed (${status}); ` +
-      "resend it when the broker is healthy, which may deliver it twice",
-  );
+export class UnconfirmedCopyError extends Error {
+  constructor(status: string) {
+    super(
+      `the copy is stored, but its durability is not confirmed (${status}); ` +
+        "resend it when the broker is healthy, which may deliver it twice",
+    );
+  }
 }

@@ -7,6 +7,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { refusal } from "../../requests/answer.ts";
 import { INNER_PRODUCER } from "../../requests/heartbeats.ts";
 import { newUniqueKey } from "../../client/outgoing_message.ts";
+import { SEND_STATUS } from "../../client/sender.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { answerTo } from "../../requests/ask.ts";
 import { clientSettings } from "../../requests/brokers.ts";
@@ -14,7 +15,7 @@ import type { Broker, Cluster } from "../cluster.ts";
 import { groupConfigs } from "../../requests/groups.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import { topicConfigOf } from "../../requests/topics.ts";
-import { unconfirmedCopy } from "./message_copy.ts";
+import { UnconfirmedCopyError } from "./message_copy.ts";
 
 export interface PopRetryPlace {
   readonly master: Broker;
@@ -81,6 +82,6 @@ export async function resendToPopRetry(
   const response = await answerTo(master, RequestCode.SEND_MESSAGE_V2, encodeSendV2(request), body);
   const outcome = sendOutcomeOf(response.code);
   if (outcome === undefined) throw refusal(response);
-  if (outcome !== "STORED") throw unconfirmedCopy(outcome);
+  if (outcome !== "STORED") throw new UnconfirmedCopyError(SEND_STATUS[outcome]);
   return messageId;
 }

@@ -193,8 +193,9 @@ const resend = adminCommand({
     }
     await confirm(surroundings, given.yes, `Resend ${letters} to ${receivers}`);
     let count = 0;
+    const run = { hasCopyInDoubt: false };
     const failed = await changePages(selection, async (page) => {
-      const done = await applyResend(cluster, await planResend(cluster, request, page));
+      const done = await applyResend(cluster, await planResend(cluster, request, page), run);
       count += done.resent.length;
       if (out.isJson) resent.push(...done.resent);
       return done.failed;
