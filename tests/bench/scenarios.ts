@@ -210,6 +210,7 @@ async function twoBrokers(context: ScenarioContext): Promise<ScenarioRow[]> {
 
 const FILL_BODY_BYTES = 4096;
 const START_TRIES = 3;
+const SENDS_BEFORE_KILL = 1_000_000;
 
 async function startUp(context: ScenarioContext): Promise<ScenarioRow[]> {
   const { generator, sizes: { topics, gigabytes } } = context;
@@ -238,5 +239,21 @@ async function startUp(context: ScenarioContext): Promise<ScenarioRow[]> {
       what: `… ${topics} topics and ${gigabytes} GB, after a clean stop (slowest of ${START_TRIES})`,
       value: slowest,
     },
+    {
+      what: `… after ${SENDS_BEFORE_KILL} more messages and kill -9`,
+      value: time(await recoveryMs(context) * 1000),
+    },
   ];
+}
+
+async function recoveryMs(context: ScenarioContext): Promise<number> {
+  const { peer, directory, generator, note } = context;
+  const killed = await peer.start(directory, "ASYNC_FLUSH");
+  try {
+    const load = [...HALF_LOAD, "--topic", "recent", "--count", `${SENDS_BEFORE_KILL}`];
+    noteErrors(await runLoad(generator, ["send", "--addr", killed.address, ...load]), note);
+  } finally {
+    await killed.kill();
+  }
+  return await withServer(context, (server) => Promise.resolve(server.startMs));
 }
