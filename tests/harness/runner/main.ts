@@ -14,8 +14,9 @@ import { parseArgs } from "node:util";
 import { apacheMissing } from "../../interop/apache.ts";
 import { compileDriver } from "../../interop/driver.ts";
 import { WHAT_ALL_ADDS } from "./core.ts";
-import { findJobs, type Job, schedule, type Scope } from "./plan.ts";
+import { findJobs, type Job, type Scope } from "./plan.ts";
 import { groups, killGroup, killGroupsAtExit } from "./process_groups.ts";
+import { measureIdleCores, schedule } from "./schedule.ts";
 import { type Counts, failedTestsOf, type Outcome, readOutcome } from "./summary.ts";
 import { DENO_OPTIONS } from "../runtime.ts";
 
@@ -158,7 +159,9 @@ function needsRetry(job: Job): boolean {
   return hasTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
 }
 
-await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)));
+// Whoever limits the cores wants the others left idle.
+const idleCores = process.env.RMQ_TEST_CORES ? undefined : measureIdleCores;
+await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)), idleCores);
 
 const mayRetry = jobs.length > 1 && failedJobs().length <= MAX_FAILED_JOBS_TO_RETRY &&
   failedJobs().every(hasTimeouts);

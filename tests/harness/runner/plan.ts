@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds the test files and decides in which order, and how many at a time, they run. */
+/** Finds the test files, groups them into jobs, and orders those. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { isCore } from "./core.ts";
 
 /** Estimated cores that a file of each kind keeps busy. Kinds start in this order, the longest first. */
-const CORES = { cluster: 0.8, interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
+export const CORES = { cluster: 0.8, interop: 0.4, servers: 0.3, simulation: 0.65, unit: 0.5 };
 type Kind = keyof typeof CORES;
 
 /** Test files that run in one process. */
@@ -119,19 +119,4 @@ export const SLOW_SAMPLES = [
 /** Each runtime takes its own half of a seeded campaign. */
 function dependsOnRuntime({ path, source }: TestFile): boolean {
   return SLOW_SAMPLES.includes(path) || /\b(eachSeed|RUNTIME_HALF)\b/.test(source);
-}
-
-/** Starts the jobs in order, each as soon as it fits on the cores. */
-export async function schedule(
-  jobs: readonly Job[],
-  cores: number,
-  run: (job: Job) => Promise<void>,
-): Promise<void> {
-  const running = new Map<Job, Promise<unknown>>();
-  const load = (next: Job) => [...running.keys(), next].reduce((sum, job) => sum + CORES[job.kind], 0);
-  for (const job of jobs) {
-    while (running.size > 0 && load(job) > cores) await Promise.race(running.values());
-    running.set(job, run(job).finally(() => running.delete(job)));
-  }
-  await Promise.all(running.values());
 }
