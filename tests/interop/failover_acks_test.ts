@@ -3,7 +3,7 @@
  * The official gRPC clients (Java's simple and push consumers, and Node.js) and Qpid JMS consume one topic under load,
  * each in its own group, while the members of a set are killed, deposed or upgraded. None misses a message, and none
  * gets one again whose acknowledgement was confirmed. RMQ_INTEROP=all kills one master; RMQ_LONG=1 goes through all
- * faults twice.
+ * faults twice, and adds the upgrade, which `tests/failover/everything` has for all of them but Node.js.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -24,6 +24,7 @@ import {
   isLongRun,
   noReleasedExecutable,
   notAllInterop,
+  notLongRun,
   testUnless,
 } from "../harness/skips.ts";
 import { AckLedger } from "./ack_ledger.ts";
@@ -220,7 +221,7 @@ testUnless(noClients, etcdMissing)(
     }),
 );
 
-testUnless(noReleasedExecutable, noClients, etcdMissing)(
+testUnless(notLongRun, noReleasedExecutable, noClients, etcdMissing)(
   "a set of the released version is upgraded member by member, and no message is lost",
   options,
   () => {

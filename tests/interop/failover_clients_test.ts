@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Stock clients of each protocol, while the master of a broker set is killed. The gRPC client and Qpid JMS run
- * with RMQ_INTEROP=all; RMQ_LONG=1 adds the remoting client and the proxy.
+ * Failovers under the stock clients that `tests/failover/everything` lacks. The Node.js client runs with
+ * RMQ_INTEROP=all; RMQ_LONG=1 adds broadcasting Java consumers and the proxy.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -9,26 +9,24 @@ import { join } from "node:path";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { etcdMissing } from "../failover/etcd.ts";
 import { SET, Site } from "../failover/site.ts";
-import { createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { createGroup, createTopic } from "../grpc/world.ts";
 import { installOrSkip, notAllInterop, notLongRun, testUnless } from "../harness/skips.ts";
 import { apacheMissing } from "./apache.ts";
 import { PATIENCE_MS } from "./child.ts";
 import { Driver } from "./driver.ts";
 import { installJava, installNode, type StartDriver } from "./grpc/driver.ts";
-import { fetchQpid, startQpid } from "./jms/qpid.ts";
 import { freePort } from "./ports.ts";
 import { startRemotingProxy } from "./remoting_proxy.ts";
 import { startRmq } from "./rmq.ts";
 
 let startGrpcClient: StartDriver;
-const noGrpcClient = notAllInterop ?? await installOrSkip("the Java gRPC client", async () => {
+const noGrpcClient = notLongRun ?? await installOrSkip("the Java gRPC client", async () => {
   startGrpcClient = await installJava();
 });
 let startNodeClient: StartDriver;
 const noNodeClient = notAllInterop ?? await installOrSkip("the Node.js gRPC client", async () => {
   startNodeClient = await installNode();
 });
-const noQpid = notAllInterop ?? await installOrSkip("Qpid JMS", () => fetchQpid("jakarta"));
 const options = { timeout: 900_000 };
 
 /** @param portKey a key whose port each broker opens; `run` gets those addresses */
@@ -38,7 +36,6 @@ function withPair(portKey: string | undefined, run: (site: Site, addresses: stri
     const brokerProperties = (index: number) => ({
       slaveReadEnable: false,
       autoCreateTopicEnable: true,
-      amqpInvisibleTimeMs: 10_000,
       defaultInvisibleTimeMills: 10_000,
       ...portKey && { [portKey]: ports[index] },
     });
@@ -116,12 +113,6 @@ async function checkGrpc(site: Site, endpoints: string): Promise<void> {
   }
 }
 
-testUnless(noGrpcClient, etcdMissing)(
-  "the Java gRPC client follows the master",
-  options,
-  withPair("grpcServerPort", (site, addresses) => checkGrpc(site, addresses.join(";"))),
-);
-
 testUnless(noNodeClient, etcdMissing)(
   "the Node.js client, which keeps its first route, goes on through elections and a kill",
   options,
@@ -162,7 +153,7 @@ testUnless(noNodeClient, etcdMissing)(
   }),
 );
 
-testUnless(notLongRun, noGrpcClient, etcdMissing)(
+testUnless(noGrpcClient, etcdMissing)(
   "rmq proxy follows the master",
   options,
   withPair(undefined, async (site) => {
@@ -173,28 +164,5 @@ testUnless(notLongRun, noGrpcClient, etcdMissing)(
     const words = ["proxy", "-n", site.namesrvAddr, "-pc", file, "-pm", "cluster", "--log-dir", "none"];
     const proxy = await startRmq(words, { name: "proxy", port });
     await checkGrpc(site, `127.0.0.1:${port}`).finally(() => proxy.kill());
-  }),
-);
-
-testUnless(noQpid, etcdMissing)(
-  "Qpid JMS loses no message that was sent, and gets none that was rolled back",
-  options,
-  withPair("amqpPort", async (site, addresses) => {
-    const source = new URL("jms/Scenarios.java", import.meta.url);
-    const words = [addresses.join(",amqp://"), "-", ROOT.accessKey, ROOT.secretKey, "jakarta"];
-    const java = await startQpid("jakarta", source, await site.workspace.directory("jms"), ...words);
-    try {
-      let movedCount = 0;
-      java.onLine((line) => movedCount = Number(/^moved (\d+)/.exec(line)?.[1] ?? movedCount));
-      java.write("kills\n");
-      await site.until("messages", () => movedCount >= 200);
-      await killMaster(site);
-      const before = movedCount;
-      await site.until("more messages", () => movedCount >= before + 400);
-      java.write("killsDone\n");
-      assert.match(await java.waitForLine(/^(ok|failed) kills\b/), /^ok/);
-    } finally {
-      await java.kill();
-    }
   }),
 );
