@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
+import { exitOnSignals } from "../failover/network.ts";
 import { atExit } from "../interop/child.ts";
 import { runAct } from "./client_acts.ts";
 import type { Figures, PeerResults } from "./figures.ts";
@@ -36,9 +37,9 @@ export async function inWorkshop<T>(parent: string, use: (directory: string) => 
   mkdirSync(parent, { recursive: true });
   const directory = mkdtempSync(join(parent, "bench-"));
   const forget = () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
-  // This runs after the cleanup that kills the servers, which would otherwise create new files.
+  // The removal runs after the cleanup that kills the servers, which would otherwise create new files.
   atExit(forget);
-  for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => process.exit(1));
+  exitOnSignals();
   try {
     return await use(directory);
   } finally {

@@ -159,7 +159,7 @@ function needsRetry(job: Job): boolean {
   return hasTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
 }
 
-// Whoever limits the cores wants the others left idle.
+// RMQ_TEST_CORES is a limit, so idle cores beyond it get no job.
 const idleCores = process.env.RMQ_TEST_CORES ? undefined : measureIdleCores;
 await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)), idleCores);
 
