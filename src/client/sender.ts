@@ -18,7 +18,7 @@ import { SystemTopic } from "../protocol/topic_name.ts";
 import { writableQueueCount } from "../protocol/topic_rules.ts";
 import type { RemotingClient } from "../remoting/client.ts";
 import type { OutgoingRequest } from "../remoting/command.ts";
-import { RemotingIoError } from "../remoting/errors.ts";
+import { ConnectError, isUnanswered, RemotingIoError } from "../remoting/errors.ts";
 import { refusal } from "../requests/answer.ts";
 import { producerHeartbeat } from "../requests/heartbeats.ts";
 import type { OutgoingMessage, SendResult } from "./outgoing_message.ts";
@@ -81,6 +81,7 @@ export class Sender {
   /**
    * An attempt that may have stored the message counts against `retries`, which thus bounds the duplicates. While
    * the broker is only unavailable, attempts go on until `failoverTimeoutMs` has passed.
+   * @throws ConnectError only if no attempt went unanswered
    */
   async send(
     destination: Destination,
@@ -91,6 +92,7 @@ export class Sender {
     const { retries, failoverTimeoutMs } = this.#options;
     let queue: RoutedQueue | undefined;
     let endMs: number | undefined;
+    let unanswered: RemotingIoError | undefined;
     for (let failures = 0, doubts = 0;; failures++) {
       try {
         queue = await this.queue(destination, queue?.brokerName);
@@ -105,9 +107,10 @@ export class Sender {
         this.#routes.invalidate(DEFAULT_TOPIC);
         endMs ??= performance.now() + failoverTimeoutMs;
         if (!isPassing) doubts++;
+        if (isUnanswered(error)) unanswered = error;
         if (failures < retries) continue;
         const mayWait = this.#hasReachedBroker && performance.now() < endMs && !this.#client.isClosed;
-        if (!mayWait || doubts > retries) throw error;
+        if (!mayWait || doubts > retries) throw error instanceof ConnectError ? unanswered ?? error : error;
         await backOff(failures - retries, signal);
         signal?.throwIfAborted();
       }

@@ -12,3 +12,8 @@ export class ConnectError extends RemotingIoError {}
 export class FrameError extends Error {
   override name = "FrameError";
 }
+
+/** Whether the request that failed with this error may have been carried out. */
+export function isUnanswered(error: unknown): error is RemotingIoError {
+  return error instanceof RemotingIoError && !(error instanceof ConnectError);
+}

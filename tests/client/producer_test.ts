@@ -6,6 +6,7 @@ import { Producer } from "../../src/client/producer.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import type { Response } from "../../src/remoting/command.ts";
+import { ConnectError, RemotingIoError } from "../../src/remoting/errors.ts";
 import { LATER } from "../../src/remoting/request.ts";
 import { logged } from "../harness/logged.ts";
 import { settled, until } from "../harness/until.ts";
@@ -180,4 +181,22 @@ test("a producer that decides registers with a new master without waiting for it
     t.mock.timers.tick(3000);
     await until(() => heartbeats.includes(name), 20_000);
   }
+});
+
+test("a retry that can't connect does not hide that the first attempt may have stored the message", async () => {
+  const nameServer = await FakeNameServer.serve({});
+  const broker = await serve({
+    [RequestCode.SEND_MESSAGE_V2]: () => {
+      nameServer.brokers = { a: DEAD_ADDRESS };
+      void broker.close();
+      return LATER;
+    },
+  });
+  nameServer.brokers = { a: `127.0.0.1:${broker.port}` };
+  const producer = new Producer({ nameServers: nameServer.address, group: "g" });
+  cleanups.push(() => nameServer.server.close(), () => producer.stop());
+  await assert.rejects(
+    producer.send({ topic: "T", body: "m" }),
+    (error) => error instanceof RemotingIoError && !(error instanceof ConnectError),
+  );
 });

@@ -7,7 +7,7 @@ import { isJmsGroup } from "../../protocol/jms_groups.ts";
 import { boundTopicOf } from "../../protocol/lite.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import { letterOriginOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
-import { RemotingIoError } from "../../remoting/errors.ts";
+import { isUnanswered } from "../../remoting/errors.ts";
 import type { Producer } from "../../client/producer.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Cluster } from "../cluster.ts";
@@ -48,6 +48,9 @@ export interface ResendRun {
   /** A copy may be stored while its letter stays open. A second run doubles each such copy, so no more are sent. */
   hasCopyInDoubt: boolean;
 }
+
+/** The error of each letter after a copy in doubt. */
+export const HELD_BACK = "not sent, because an earlier copy was not confirmed";
 
 interface Sent extends LetterOutcome {
   /** Undefined if the copy has the letter's id. */
@@ -114,13 +117,13 @@ async function sendBatch(
   const outcomes = new Map<Letter, Sent>();
   for (const letter of batch) {
     if (run.hasCopyInDoubt) {
-      outcomes.set(letter, { letter, error: "not sent, because an earlier copy was not confirmed" });
+      outcomes.set(letter, { letter, error: HELD_BACK });
       continue;
     }
     try {
       outcomes.set(letter, await sendCopy(producer, resend, letter));
     } catch (error) {
-      run.hasCopyInDoubt = error instanceof UnconfirmedCopyError || error instanceof RemotingIoError;
+      run.hasCopyInDoubt = error instanceof UnconfirmedCopyError || isUnanswered(error);
       outcomes.set(letter, { letter, error: describeError(error) });
     }
   }

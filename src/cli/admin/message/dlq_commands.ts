@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { printable } from "../../../base/text/printable.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import { applyResend, planResend } from "../../../admin/messages/dead_letter_resend.ts";
+import { applyResend, HELD_BACK, planResend } from "../../../admin/messages/dead_letter_resend.ts";
 import {
   applyDrop,
   deadLetterGroups,
@@ -281,9 +281,12 @@ function complainOf(
   command: string,
   { complain }: Surroundings,
 ): number | undefined {
-  for (const { messageId, error } of failed) {
+  const tried = failed.filter(({ error }) => error !== HELD_BACK);
+  for (const { messageId, error } of tried) {
     complain(`rmq dlq ${command}: ${printable(`${messageId}: ${error}`)}\n`);
   }
+  const heldCount = failed.length - tried.length;
+  if (heldCount > 0) complain(`rmq dlq ${command}: ${counted(heldCount, "dead letter")}: ${HELD_BACK}\n`);
   return failed.length > 0 ? 1 : undefined;
 }
 

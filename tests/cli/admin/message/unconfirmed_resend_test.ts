@@ -17,7 +17,7 @@ test("a dead letter stays open until another set has confirmed its copy, and no 
 
     const { status, out, err } = await rmq.run(resend);
     assert.match(out + err, /durability is not confirmed \(FLUSH_DISK_TIMEOUT\)/);
-    assert.equal(err.match(/not sent, because an earlier copy/g)?.length, 2);
+    assert.match(err, /: 2 dead letters: not sent, because an earlier copy/);
     assert.equal(status, 1);
 
     hanging.resolve();
@@ -25,4 +25,24 @@ test("a dead letter stays open until another set has confirmed its copy, and no 
     assert.match(await rmq.ok(...resend), /Resent 3 of 3/);
     const [next] = await rmq.jsonLines("message", "send", "orders", "x");
     assert.equal(next.queueOffset, 4, "only the unconfirmed copy is doubled");
+  }));
+
+test("a set that is routed but can't be reached holds back no letter of another set's topic", () =>
+  Site.with(async (site) => {
+    const away = await site.broker("broker-a");
+    await site.topic("refunds");
+    await site.broker("broker-b");
+    const { rmq } = site;
+    for (const topic of ["orders", "%DLQ%billing"]) {
+      await rmq.ok("topic", "create", topic, "--queues", "1", "--broker", "broker-b");
+    }
+    for (const topic of ["refunds", "orders"]) {
+      await rmq.ok("message", "send", "%DLQ%billing", "x", "--property", `RETRY_TOPIC=${topic}`);
+    }
+    await away.start("brokerIP1=127.0.0.2");
+
+    const { status, out, err } = await rmq.run(["dlq", "resend", "billing", "--all", "--to-topic", "--yes"]);
+    assert.match(out, /Resent 1 of 2/);
+    assert.match(err, /can't connect to 127\.0\.0\.2/);
+    assert.equal(status, 1);
   }));
