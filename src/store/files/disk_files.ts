@@ -153,14 +153,14 @@ export const diskFiles: Files = {
   },
 };
 
-/**
- * Descriptors are reused after close, so a late call could hit another file. A closed file therefore rejects
- * calls, and its descriptor is closed only after calls in flight have finished.
- */
 /** Loaded by the first read that could use it. */
 let cachedRead: CachedRead | undefined;
 let cachedReadLoad: Promise<unknown> | undefined;
 
+/**
+ * Descriptors are reused after close, so a late call could hit another file. A closed file therefore rejects
+ * calls, and its descriptor is closed only after calls in flight have finished.
+ */
 class DiskFile implements StoreFile {
   readonly path: string;
   #descriptor: number;
