@@ -65,6 +65,11 @@ func main() {
 		time.Sleep(200 * time.Millisecond)
 	}
 	check(err)
+	if *replicas > 1 {
+		for member := range strings.SplitSeq(*url, ",") {
+			awaitStream(member, *size)
+		}
+	}
 
 	cpuBefore := cpuTicks(*pid)
 	end := time.Now().Add(duration)
@@ -93,6 +98,17 @@ func main() {
 		fmt.Printf("  cpu %.2f us/msg", micros)
 	}
 	fmt.Println()
+}
+
+// awaitStream returns when this member passes messages on to the new stream's leader.
+func awaitStream(url string, size int) {
+	conn, err := nats.Connect(url, options...)
+	check(err)
+	defer conn.Close()
+	js, err := conn.JetStream(nats.MaxWait(30 * time.Second))
+	check(err)
+	_, err = js.Publish("load.a", make([]byte, size), nats.RetryAttempts(1000), nats.RetryWait(20*time.Millisecond))
+	check(err)
 }
 
 // publish sends until end, waiting for all of a window to be acknowledged before the next one.
