@@ -106,3 +106,5 @@ function line(number: number, step: Step): string[] {
 }
 
 await main();
+// Exit explicitly: Deno may wait for the pipes of processes that have ended.
+process.exit();
