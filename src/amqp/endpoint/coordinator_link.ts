@@ -32,7 +32,7 @@ export class CoordinatorLink extends ReceivingLink {
   }
 
   protected onDelivery(delivery: Delivery): void {
-    const { connection } = this.session;
+    const { connection, rollbackWatch } = this.session;
     const { transactions } = connection;
     this.#hasHadCommand = true;
     // A command is no part of a transaction, whatever its state says.
@@ -43,7 +43,9 @@ export class CoordinatorLink extends ReceivingLink {
       const [first, second] = itemsOf(command);
       const code = codeOf(command.descriptor);
       if (code === Code["amqp:discharge:list"]) {
-        return { stored: transactions.discharge(transactionIdOf(first), !isTrue(second)) };
+        const isCommit = !isTrue(second);
+        if (isCommit) rollbackWatch.onWork();
+        return { stored: transactions.discharge(transactionIdOf(first), isCommit) };
       }
       if (code !== Code["amqp:declare:list"]) {
         throw malformed("a coordinator takes only declare and discharge");
@@ -51,6 +53,7 @@ export class CoordinatorLink extends ReceivingLink {
       if ((first?.value ?? null) !== null) {
         throw new AmqpError(Condition.NOT_IMPLEMENTED, "distributed transactions are not supported");
       }
+      rollbackWatch.onDeclare();
       const onEnd = await connection.quotas.take("openTransactions", 1);
       outcome = declared(Buffer.from(transactions.declare(this, onEnd), "hex"));
       return {};

@@ -11,6 +11,7 @@ import type { Performative } from "../wire/frames.ts";
 import type { Typed } from "../wire/values.ts";
 import type { ConnectionQuotas } from "./connection_quotas.ts";
 import type { Intake } from "./intake.ts";
+import type { RollbackWatch } from "./rollback_watch.ts";
 import type { Transactions } from "./transactions.ts";
 import type { Transport } from "./transport.ts";
 
@@ -39,6 +40,7 @@ export interface OwningConnection extends Client {
 export interface OwningSession {
   readonly connection: OwningConnection;
   readonly sender: SessionSender;
+  readonly rollbackWatch: RollbackWatch;
   /** Whether a message can be sent now. */
   readonly isClear: boolean;
   /** The session ends only after `work`. */

@@ -15,6 +15,7 @@ import { NumberPool } from "./number_pool.ts";
 import type { DeliveringLink, OwningConnection, OwningSession } from "./owners.ts";
 import { ProducerLink } from "./producer_link.ts";
 import { PendingWork } from "./pending_work.ts";
+import { RollbackWatch } from "./rollback_watch.ts";
 
 /** Link credit and the socket limit what a peer sends, so the window need not. */
 const WINDOW = 0x7fffffff;
@@ -36,6 +37,7 @@ interface Blocked {
 
 export class Session implements OwningSession {
   readonly sender: SessionSender;
+  readonly rollbackWatch: RollbackWatch;
   /** The links, by the peer's handle. */
   readonly #links = new Map<number, Link>();
   readonly #handles = new NumberPool();
@@ -56,6 +58,7 @@ export class Session implements OwningSession {
 
   constructor(readonly connection: OwningConnection, readonly channel: number, begin: Frame) {
     this.sender = new SessionSender(connection.context);
+    this.rollbackWatch = new RollbackWatch(connection, this.#unsettled);
     this.#nextIncomingId = uintField(begin.fields, "next_outgoing_id");
     this.#remoteWindow = uintField(begin.fields, "incoming_window");
     const windows = { incoming_window: WINDOW, outgoing_window: WINDOW };
@@ -89,6 +92,7 @@ export class Session implements OwningSession {
 
   /** Ends all links, and resolves once nothing is in flight. Never rejects. */
   finish(isOrderly: boolean): Promise<void> {
+    this.rollbackWatch.stop();
     this.#finishing ??= (async () => {
       for (const link of this.#links.values()) this.track(this.#end(link, isOrderly, false));
       this.#links.clear();
@@ -262,6 +266,7 @@ export class Session implements OwningSession {
     const { outcome = isSettled ? "failed" : undefined, ...details } = this.#stateOf(state);
     const { transactionId, rejection, isUndeliverableHere } = details;
     if (outcome === undefined) return;
+    this.rollbackWatch.onWork();
     const ids = span < this.#unsettled.size
       ? Array.from({ length: span + 1 }, (_, at) => (first + at) >>> 0)
       : [...this.#unsettled.keys()].filter((id) => (id - first) >>> 0 <= span);
