@@ -8,6 +8,7 @@ import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";
 import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
+import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { until } from "../harness/until.ts";
 import { apacheMissing } from "./apache.ts";
 import { type Child, PATIENCE_MS } from "./child.ts";
@@ -96,6 +97,7 @@ const programs = new Map(APIS.map((api) => [
     await producer.send({ ...message, body: Uint8Array.of(255, 0), properties: { amount: "10.5" } });
     producer.stop();
     const addresses = sites.map(({ properties }) => `127.0.0.1:${properties.amqpPort}`);
+    const proxy = await TcpProxy.listen({ host: "127.0.0.1", port: Number(sites[0].properties.amqpPort) });
     const source = new URL("jms/Scenarios.java", import.meta.url);
     const java = await startQpid(
       api,
@@ -105,7 +107,14 @@ const programs = new Map(APIS.map((api) => [
       ROOT.accessKey,
       ROOT.secretKey,
       api,
+      proxy.address,
     );
+    void java.ended.then(() => proxy.close());
+    java.onLine((line) => {
+      if (line !== "cut") return;
+      proxy.cut();
+      java.write("cutDone\n");
+    });
     const failures = new Map(Object.keys(SCENARIOS).map((name) => [name, run(java, name).catch(String)]));
     return { java, failures };
   }),

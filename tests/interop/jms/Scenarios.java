@@ -1,13 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import jakarta.jms.*;
 import java.io.BufferedReader;
-import java.io.IOException;
 import java.io.InputStreamReader;
 import java.lang.reflect.InvocationTargetException;
-import java.net.InetAddress;
-import java.net.ServerSocket;
-import java.net.Socket;
-import java.net.URI;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
@@ -23,9 +18,10 @@ import java.util.concurrent.TimeUnit;
 import org.apache.qpid.jms.JmsConnectionFactory;
 
 /**
- * Arguments: the AMQP addresses of two masters, a user, its password, and a prefix for names. Each line of input
- * names a method to run, which is answered by `ok NAME` or `failed NAME ERROR`. A destination is named after
- * the prefix and the method. To show that nothing more is delivered, a scenario sends a last message.
+ * Arguments: the AMQP addresses of two masters, a user, its password, a prefix for names, and the address of a
+ * proxy to the first master. Each line of input names a method to run, which is answered by `ok NAME` or
+ * `failed NAME ERROR`. A destination is named after the prefix and the method. To show that nothing more is
+ * delivered, a scenario sends a last message.
  */
 public class Scenarios {
     static final long PATIENCE_MS = 120_000;
@@ -478,67 +474,30 @@ public class Scenarios {
         producer.send(bytes);
     }
 
-    void rollbackAfterReconnect() throws Exception {
-        try (Relay relay = new Relay(arguments[0])) {
-            String url = "failover:(amqp://127.0.0.1:" + relay.server.getLocalPort() + ")?jms.prefetchPolicy.all=10";
-            try (Connection connection = new JmsConnectionFactory(arguments[2], arguments[3], url).createConnection()) {
-                connection.start();
-                Session session = connection.createSession(Session.SESSION_TRANSACTED);
-                Queue queue = session.createQueue(name);
-                send(session(Session.AUTO_ACKNOWLEDGE), queue, numbers(0, 25));
-                MessageConsumer consumer = session.createConsumer(queue);
-                next(consumer);
-                relay.cut();
-                // This call returns only over the next connection.
-                connection.createSession().close();
-                session.rollback();
-                Set<String> missing = new HashSet<>(numbers(0, 25));
-                while (!missing.isEmpty()) missing.remove(bodyOf(next(consumer)));
-            }
-        }
+    static final CountDownLatch CUT_DONE = new CountDownLatch(1);
+
+    void cutDone() {
+        CUT_DONE.countDown();
     }
 
-    /** Forwards connections to a broker, so that a scenario can break them. */
-    static class Relay implements AutoCloseable {
-        final ServerSocket server = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
-        final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
-
-        Relay(String address) throws IOException {
-            URI broker = URI.create("amqp://" + address);
-            untilClosed(() -> {
-                while (true) {
-                    Socket near = server.accept(), far = new Socket(broker.getHost(), broker.getPort());
-                    sockets.add(near);
-                    untilClosed(() -> pass(near, far));
-                    untilClosed(() -> pass(far, near));
-                }
-            });
-        }
-
-        static void pass(Socket from, Socket to) throws IOException {
-            try (to) {
-                from.getInputStream().transferTo(to.getOutputStream());
-            }
-        }
-
-        static void untilClosed(Action action) {
-            new Thread(() -> {
-                try {
-                    action.run();
-                } catch (Exception closed) {
-                    // A closed socket ends its threads.
-                }
-            }).start();
-        }
-
-        void cut() throws IOException {
-            for (Socket socket : List.copyOf(sockets)) socket.close();
-        }
-
-        @Override
-        public void close() throws IOException {
-            server.close();
-        }
+    /** Connects through the proxy, which the test cuts when asked. */
+    void rollbackAfterReconnect() throws Exception {
+        String url = "failover:(amqp://" + arguments[5] + ")?jms.prefetchPolicy.all=10";
+        Connection connection = new JmsConnectionFactory(arguments[2], arguments[3], url).createConnection();
+        connections.add(connection);
+        connection.start();
+        Session session = connection.createSession(Session.SESSION_TRANSACTED);
+        Queue queue = session.createQueue(name);
+        send(session(Session.AUTO_ACKNOWLEDGE), queue, numbers(0, 25));
+        MessageConsumer consumer = session.createConsumer(queue);
+        next(consumer);
+        System.out.println("cut");
+        CUT_DONE.await();
+        // This call returns only over the next connection.
+        connection.createSession().close();
+        session.rollback();
+        Set<String> missing = new HashSet<>(numbers(0, 25));
+        while (!missing.isEmpty()) missing.remove(bodyOf(next(consumer)));
     }
 
     static final CountDownLatch KILLS_DONE = new CountDownLatch(1);
