@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { posix } from "node:path";
 import { stringify } from "yaml";
-import { CONTAINER_HOSTS } from "../../src/cli/admin/deployment/container_secrets.ts";
-import { ETCD_STOP_SECONDS } from "../../src/cli/admin/deployment/units.ts";
+import { CONTAINER_HOSTS } from "../../src/cli/admin/cluster/container_secrets.ts";
+import { ETCD_STOP_SECONDS } from "../../src/deploy/units.ts";
 import {
   argumentsOf,
   type Container,

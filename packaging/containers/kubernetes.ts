@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { stringify } from "yaml";
-import { ACCOUNTS_FILE, CONTAINER_HOSTS, MOUNTED } from "../../src/cli/admin/deployment/container_secrets.ts";
-import { yamlText } from "../../src/cli/admin/deployment/server_settings.ts";
-import { ETCD_STOP_SECONDS } from "../../src/cli/admin/deployment/units.ts";
+import { ACCOUNTS_FILE, CONTAINER_HOSTS, MOUNTED } from "../../src/cli/admin/cluster/container_secrets.ts";
+import { yamlText } from "../../src/deploy/server_settings.ts";
+import { ETCD_STOP_SECONDS } from "../../src/deploy/units.ts";
 import {
   argumentsOf,
   BROKER_PORTS,

@@ -2,7 +2,7 @@
 /** Wires a broker together; the only file that sees every part. Each folder's `open.ts` does the details. */
 import { setTimeout } from "node:timers/promises";
 import type { BrokerSettings } from "../config/broker_settings.ts";
-import { type Network, ProtectedNetwork } from "../log_shipping/mod.ts";
+import { type Network, ProtectedNetwork } from "./replication/log_shipping/mod.ts";
 import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { Catalog } from "./catalog/catalog.ts";

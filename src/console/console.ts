@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Starts and stops the web console. It is a client of the cluster, like the admin commands. */
 import { systemClock } from "../base/loop/system_clock.ts";
-import { listenHttp } from "../http/listen.ts";
+import { listenHttp } from "../base/http/listen.ts";
 import { type AppOptions, consoleApp } from "./app.tsx";
 import { Gate } from "./login/gate.ts";
 import type { Connect, Credentials } from "./login/verify.ts";

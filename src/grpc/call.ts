@@ -3,9 +3,9 @@
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import type { ClosableConnection } from "../access/quotas/quotas.ts";
-import { encodeHeaders } from "../http2/hpack_encoder.ts";
-import type { RequestHead } from "../http2/request_head.ts";
-import type { Http2Stream, StreamListener } from "../http2/stream.ts";
+import { encodeHeaders } from "./http2/hpack_encoder.ts";
+import type { RequestHead } from "./http2/request_head.ts";
+import type { Http2Stream, StreamListener } from "./http2/stream.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
 import type { Backend } from "./backend.ts";
 import { GrpcError, GrpcStatus, malformed } from "./grpc_error.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the headers of a call say about its client. */
-import type { RequestHead } from "../http2/request_head.ts";
+import type { RequestHead } from "./http2/request_head.ts";
 import type { Library } from "../protocol/bodies/connected_clients.ts";
 import { namedLibrary } from "../remoting/connected.ts";
 

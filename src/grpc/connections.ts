@@ -3,9 +3,9 @@
 import type { Socket } from "node:net";
 import { atMost } from "../base/loop/at_most.ts";
 import type { Accepted } from "../base/tls/acceptor.ts";
-import { encodeHeaders } from "../http2/hpack_encoder.ts";
-import type { RequestHead } from "../http2/request_head.ts";
-import type { Http2Stream } from "../http2/stream.ts";
+import { encodeHeaders } from "./http2/hpack_encoder.ts";
+import type { RequestHead } from "./http2/request_head.ts";
+import type { Http2Stream } from "./http2/stream.ts";
 import type { Connected } from "../remoting/connected.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import { errorTrailers, GrpcCall, type Peer } from "./call.ts";

@@ -101,8 +101,8 @@ async function listenForMetrics(
 ) {
   if (metricsPort === 0) return undefined;
   const { controllerMetrics } = await import("../controller/metrics.ts");
-  const { httpApp } = await import("../http/app.ts");
-  const { listenHttp } = await import("../http/listen.ts");
+  const { httpApp } = await import("../base/http/app.ts");
+  const { listenHttp } = await import("../base/http/listen.ts");
   const metrics = controllerMetrics(() => controller.status, etcd, { controller_group: group });
   const app = httpApp({ metrics, unreadiness: () => controller.status.problem && "etcd can't be used" });
   return await orProblem(listenHttp(app, host, metricsPort), `${host}:${metricsPort}`);

@@ -7,11 +7,11 @@ import { readFileSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { Visitor } from "../console/scene.ts";
+import { Visitor } from "../unit/console/scene.ts";
 import { chromiumPath, closeBrowser, withPage } from "../interop/console/browser.ts";
-import { freePort } from "../interop/ports.ts";
-import { startRmq } from "../interop/rmq.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "../interop/servers.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { startRmq } from "../harness/processes/rmq.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 
 const TOPICS = 10_000;
 const GROUPS = 2000;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { Child, runToEnd } from "../interop/child.ts";
+import { Child, runToEnd } from "../harness/processes/child.ts";
 import type { Workload } from "./workloads.ts";
 
 /** The parts of the generator's JSON report that are used here. */

@@ -5,9 +5,9 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Authority } from "../harness/certificates.ts";
-import { fetchJars } from "../interop/apache.ts";
-import { Child, runToEnd } from "../interop/child.ts";
-import { freePort } from "../interop/ports.ts";
+import { fetchJars } from "../harness/processes/apache.ts";
+import { Child, runToEnd } from "../harness/processes/child.ts";
+import { freePort } from "../harness/processes/ports.ts";
 
 export const KAFKA_VERSION = "4.4.0";
 

@@ -7,8 +7,8 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Authority } from "../harness/certificates.ts";
-import { Child, runToEnd } from "../interop/child.ts";
-import { freePort } from "../interop/ports.ts";
+import { Child, runToEnd } from "../harness/processes/child.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { lineOf } from "./machine.ts";
 
 export interface Nats {

@@ -17,7 +17,7 @@ import { Dispatch } from "../../src/remoting/dispatch.ts";
 import { parseAddress } from "../../src/remoting/host_address.ts";
 import { SocketConnection } from "../../src/remoting/socket_connection.ts";
 import { type Authority, withAuthority } from "../harness/certificates.ts";
-import { accessControlKeys } from "../interop/closed_broker.ts";
+import { accessControlKeys } from "../harness/closed_broker.ts";
 import { count, median, time } from "./figures.ts";
 import { generator, runLoad } from "./generator.ts";
 import { machineFacts } from "./machine.ts";

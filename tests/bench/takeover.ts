@@ -16,9 +16,9 @@ import {
   popMessages,
   send,
   sendHalf,
-} from "../failover/past.ts";
-import type { Site } from "../failover/site.ts";
-import { PATIENCE_MS } from "../interop/child.ts";
+} from "../system/failover/past.ts";
+import type { Site } from "../system/failover/site.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 
 export interface Takeover {
   readonly timerMs: number;

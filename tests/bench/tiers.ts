@@ -12,7 +12,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 import { markdownTable } from "markdown-table";
 import type { MessageStore } from "../../src/store/message_store.ts";
 import { draft, openStore, temporaryDirectory } from "../harness/store.ts";
-import { BUCKET, hasS3Server, startS3Server } from "../interop/s3_server.ts";
+import { BUCKET, hasS3Server, startS3Server } from "../harness/processes/s3_server.ts";
 
 const [fileMib = 512, bodyBytes = 1024, queueCount = 16] = process.argv.slice(2).map(Number);
 const directory = temporaryDirectory();

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * How `release_0_2_0.tar.gz` was written: `bun tests/golden/release_0_2_0.ts EXECUTABLE ARCHIVE`. Never regenerate
- * that archive; copy this file for a later release. `tests/store/release_0_2_0_test.ts` opens it.
+ * that archive; copy this file for a later release. `tests/unit/store/release_0_2_0_test.ts` opens it.
  *
  * It holds the stores of two masters, `a` killed and `b` stopped, and the folder of a cluster with throwaway keys.
  */
@@ -11,10 +11,10 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
 import { eventually, until } from "../harness/until.ts";
-import { Child } from "../interop/child.ts";
-import { PopRequests } from "../interop/pop_requests.ts";
-import { freePort } from "../interop/ports.ts";
-import { Client, KEPT } from "../mqtt/client.ts";
+import { Child } from "../harness/processes/child.ts";
+import { PopRequests } from "../harness/pop_requests.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { Client, KEPT } from "../unit/mqtt/client.ts";
 
 const KEYS = `bindAddress=127.0.0.1 brokerIP1=127.0.0.1 brokerIP2=127.0.0.1 mappedFileSizeCommitLog=8192
   maxMessageSize=4096 mappedFileSizeConsumeQueue=2000 maxHashSlotNum=100 maxIndexNum=400

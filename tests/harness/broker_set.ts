@@ -22,7 +22,7 @@ import { PullSysFlag } from "../../src/protocol/message/sys_flag.ts";
 import type { Command } from "../../src/remoting/command.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
-import { freeBrokerPort } from "../interop/ports.ts";
+import { freeBrokerPort } from "./processes/ports.ts";
 import { type Sending, sendRequest } from "./requests.ts";
 import { eventually } from "./until.ts";
 

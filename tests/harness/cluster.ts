@@ -12,9 +12,9 @@ import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
 import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
-import { freeBrokerPort } from "../interop/ports.ts";
+import { freeBrokerPort } from "./processes/ports.ts";
 
-const PROGRAM = new URL("../amqp/worker_main.ts", import.meta.url).href;
+const PROGRAM = new URL("../unit/amqp/worker_main.ts", import.meta.url).href;
 
 /** A name server and a broker in this process, on free ports. Stopping them removes the store. */
 export interface TestCluster {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { freePort } from "../interop/ports.ts";
+import { freePort } from "./processes/ports.ts";
 
 /** Refuses connections: this process has claimed the port and never listens on it. */
 export const DEAD_ADDRESS = `127.0.0.1:${await freePort()}`;

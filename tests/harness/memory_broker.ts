@@ -10,7 +10,7 @@ import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
 import type { BrokerSettings } from "../../src/config/broker_settings.ts";
 import { sourceOfPairs } from "../../src/config/sources.ts";
-import type { Network } from "../../src/log_shipping/mod.ts";
+import type { Network } from "../../src/broker/replication/log_shipping/mod.ts";
 import type { Response } from "../../src/remoting/command.ts";
 import type { Dispatch } from "../../src/remoting/dispatch.ts";
 import type { StoreReader } from "../../src/store/inspect/reader.ts";

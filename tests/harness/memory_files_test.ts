@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Fault injection of the in-memory disk. tests/contract covers what it shares with a real disk. */
+/** Fault injection of the in-memory disk. tests/system/contract covers what it shares with a real disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { StoreFile } from "../../src/store/files/files.ts";

@@ -5,7 +5,12 @@
  * their order, as in TCP.
  */
 import { Buffer } from "node:buffer";
-import type { BytePipe, Network, PipeListener, PipeServer } from "../../src/log_shipping/pipe.ts";
+import type {
+  BytePipe,
+  Network,
+  PipeListener,
+  PipeServer,
+} from "../../src/broker/replication/log_shipping/pipe.ts";
 import type { ManualClock } from "./manual_clock.ts";
 import type { SeededRandom } from "./seeded_random.ts";
 

@@ -21,22 +21,22 @@ import {
   portsOf,
   readDescription,
   readDocument,
-} from "../../src/cli/admin/deployment/description.ts";
-import { generate, writeGenerated } from "../../src/cli/admin/deployment/generate.ts";
-import { RunningCluster } from "../../src/cli/admin/deployment/readiness.ts";
-import { configFileOf, type Server, serversOf } from "../../src/cli/admin/deployment/servers.ts";
-import { addressAt, localSite, nameServerAddresses, type Site } from "../../src/cli/admin/deployment/site.ts";
+} from "../../src/deploy/description.ts";
+import { generate, writeGenerated } from "../../src/deploy/generate.ts";
+import { RunningCluster } from "../../src/deploy/readiness.ts";
+import { configFileOf, type Server, serversOf } from "../../src/deploy/servers.ts";
+import { addressAt, localSite, nameServerAddresses, type Site } from "../../src/deploy/site.ts";
 import { run } from "../../src/cli/run.ts";
 import type { Credentials } from "../../src/remoting/signature.ts";
-import { Rmq } from "../cli/admin/rmq.ts";
-import { etcdMissing } from "../failover/etcd.ts";
-import { Child } from "../interop/child.ts";
-import { freePort } from "../interop/ports.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
+import { etcdMissing } from "../system/failover/etcd.ts";
+import { Child } from "./processes/child.ts";
+import { freePort } from "./processes/ports.ts";
 import { type Skip, testUnless } from "./skips.ts";
 import { teardown } from "./teardown.ts";
 import { eventually, turns } from "./until.ts";
 
-const PROGRAM = new URL("../amqp/worker_main.ts", import.meta.url).href;
+const PROGRAM = new URL("../unit/amqp/worker_main.ts", import.meta.url).href;
 const PATIENCE_MS = 180_000;
 const REQUEST_TIMEOUT_MS = 60_000;
 const TEST_TIMEOUT_MS = 600_000;

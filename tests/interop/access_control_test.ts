@@ -6,11 +6,16 @@
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { Rmq } from "../cli/admin/rmq.ts";
-import { type ApacheVersion, startApacheBroker } from "./apache.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
+import { type ApacheVersion, startApacheBroker } from "../harness/processes/apache.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { consoleLogsIn } from "./console/against_apache.ts";
-import { newBrokerSite, startNameServer, Workspace, writeBrokerConfig } from "./servers.ts";
+import {
+  newBrokerSite,
+  startNameServer,
+  Workspace,
+  writeBrokerConfig,
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const ADMIN = "operator";

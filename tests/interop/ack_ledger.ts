@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Child } from "./child.ts";
+import type { Child } from "../harness/processes/child.ts";
 
 /** What the only consumer of a group has seen. It prints `got GROUP BODY` and `acked GROUP BODY`, in their order. */
 export class AckLedger {

@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { eventually } from "../harness/until.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver } from "./driver.ts";
 import { newPair, type Pair, Replica } from "./replica.ts";
-import { type Make, newBrokerSite, startNameServer, Workspace } from "./servers.ts";
+import { type Make, newBrokerSite, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const isLong = process.env.RMQ_LONG === "1";

@@ -18,7 +18,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { eventually } from "../harness/until.ts";
 import { newPair } from "./replica.ts";
 import { interopTest, lazily } from "./suite.ts";

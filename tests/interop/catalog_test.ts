@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { accessControlKeys, catalogKeys, INNER } from "./closed_broker.ts";
+import { accessControlKeys, catalogKeys, INNER } from "../harness/closed_broker.ts";
 import { Driver } from "./driver.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const ADMIN = { username: "operator", password: "password-of-operator" };

@@ -2,9 +2,9 @@
 /** What stock Java clients must observe in each scenario, with the topic on one broker. */
 import assert from "node:assert/strict";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import type { Result } from "./driver.ts";
-import type { Make } from "./servers.ts";
+import type { Make } from "../harness/processes/servers.ts";
 
 interface Case {
   readonly name: string;

@@ -4,8 +4,8 @@
  * several at once, each with a topic and a group of its own; then the broker is restarted for what must survive that.
  */
 import assert from "node:assert/strict";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { caseKey, CASES, OLD, sorted, unique } from "./client_cases.ts";
 import { Driver, type Result } from "./driver.ts";
 import {
@@ -16,7 +16,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
 /** What one version's clients do before and after a restart of the broker. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A Java push consumer reads a backlog through a limit that mqadmin set before the broker was killed. */
 import assert from "node:assert/strict";
-import { newBrokerSite } from "./servers.ts";
+import { newBrokerSite } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 import { startWorld, withBroker } from "./world.ts";
 

@@ -2,12 +2,18 @@
 /** Admin commands against Apache RocketMQ servers with stock clients connected. Each version starts once. */
 import assert from "node:assert/strict";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
-import { Rmq } from "../cli/admin/rmq.ts";
-import type { ApacheVersion } from "./apache.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { consoleShowsJavaConsumer } from "./console/against_apache.ts";
 import { Driver } from "./driver.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, VERSIONS } from "./suite.ts";
 
 const BROKER = "broker-x";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { eventually } from "../harness/until.ts";
-import { type Make, newBrokerSite } from "./servers.ts";
+import { type Make, newBrokerSite } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 import { startWorld, withBroker } from "./world.ts";
 

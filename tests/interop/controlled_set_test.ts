@@ -2,10 +2,10 @@
 /** rmq brokers under the controller of Apache 5.4.0, alone and in one set with Apache's broker. */
 import assert from "node:assert/strict";
 import { RequestCode } from "../../src/protocol/request_code.ts";
-import { assertSafe, Load } from "../failover/load.ts";
-import { SET, Site, TOPIC } from "../failover/site.ts";
+import { assertSafe, Load } from "../system/failover/load.ts";
+import { SET, Site, TOPIC } from "../system/failover/site.ts";
 import { Driver } from "./driver.ts";
-import { PopRequests } from "./pop_requests.ts";
+import { PopRequests } from "../harness/pop_requests.ts";
 import { interopTest } from "./suite.ts";
 
 const options = { needs: ["5.4.0" as const], isLong: true };

@@ -6,12 +6,12 @@ import { join } from "node:path";
 import { heartbeatRequest } from "../../src/requests/controller_api.ts";
 import { parseJson } from "../../src/protocol/java_json.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { etcdMissing } from "../failover/etcd.ts";
-import { PROCESS_FAULTS, suffer } from "../failover/faults.ts";
-import { assertSafe, Load } from "../failover/load.ts";
-import { SET, Site } from "../failover/site.ts";
+import { etcdMissing } from "../system/failover/etcd.ts";
+import { PROCESS_FAULTS, suffer } from "../system/failover/faults.ts";
+import { assertSafe, Load } from "../system/failover/load.ts";
+import { SET, Site } from "../system/failover/site.ts";
 import { Driver } from "./driver.ts";
-import { freePort } from "./ports.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { interopTest } from "./suite.ts";
 
 const test = (name: string, run: () => Promise<void>) =>
@@ -148,7 +148,7 @@ test("stock brokers fail over and outlive the loss of etcd's data, and mqadmin s
     }
   }));
 
-// These show that the checks of tests/failover can fail.
+// These show that the checks of tests/system/failover can fail.
 for (
   const name of [
     "controllers, slaves and master die in turn",

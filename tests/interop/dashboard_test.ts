@@ -5,10 +5,16 @@
  */
 import assert from "node:assert/strict";
 import process from "node:process";
-import type { Child } from "./child.ts";
-import { catalogKeys, INNER } from "./closed_broker.ts";
+import type { Child } from "../harness/processes/child.ts";
+import { catalogKeys, INNER } from "../harness/closed_broker.ts";
 import { Driver, type Held, type Result } from "./driver.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const CLUSTER = "ClusterD";

@@ -2,10 +2,10 @@
 /** A stock Java producer times out, because the master waits for its slave, and sends its message again. */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import { Rmq } from "../cli/admin/rmq.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
 import { newBrokerSet } from "../harness/broker_set.ts";
 import { Driver } from "./driver.ts";
-import { Workspace } from "./servers.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 import { interopTest, VERSIONS } from "./suite.ts";
 
 for (const version of VERSIONS) {

@@ -10,14 +10,14 @@ import { AdminApi } from "../../src/client/admin_api.ts";
 import { NameServerApi } from "../../src/requests/name_server_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { diskReader } from "../../src/store/inspect/reader.ts";
-import { digestsOf } from "../cli/store/dledger_steps.ts";
+import { digestsOf } from "../unit/cli/store/dledger_steps.ts";
 import { eventually } from "../harness/until.ts";
-import { type ApacheVersion, compileJava, type Launcher } from "./apache.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
+import { type ApacheVersion, compileJava, type Launcher } from "../harness/processes/apache.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
-import { PopRequests } from "./pop_requests.ts";
-import { freePort } from "./ports.ts";
-import { spawnRmq } from "./rmq.ts";
+import { PopRequests } from "../harness/pop_requests.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { spawnRmq } from "../harness/processes/rmq.ts";
 import {
   type BrokerSite,
   newBrokerSite,
@@ -25,7 +25,7 @@ import {
   startNameServer,
   Workspace,
   writeBrokerConfig,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const NAME = "raft";

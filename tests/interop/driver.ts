@@ -7,9 +7,9 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { type ApacheVersion, compileJava, startJava } from "./apache.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
-import type { Workspace } from "./servers.ts";
+import { type ApacheVersion, compileJava, startJava } from "../harness/processes/apache.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
+import type { Workspace } from "../harness/processes/servers.ts";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 

@@ -3,7 +3,7 @@
  * The official gRPC clients (Java's simple and push consumers, and Node.js) and Qpid JMS consume one topic under load,
  * each in its own group, while the members of a set are killed, deposed or upgraded. None misses a message, and none
  * gets one again whose acknowledgement was confirmed. RMQ_INTEROP=all kills one master; RMQ_LONG=1 goes through all
- * faults twice, and adds the upgrade, which `tests/failover/everything` has for all of them but Node.js.
+ * faults twice, and adds the upgrade, which `tests/system/failover/everything` has for all of them but Node.js.
  */
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -14,10 +14,10 @@ import { decodeConsumeStats } from "../../src/protocol/bodies/consume_stats.ts";
 import { consumeStatsRequest } from "../../src/protocol/headers/admin_offset.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { etcdMissing } from "../failover/etcd.ts";
-import type { Server } from "../failover/server.ts";
-import { Site, type SiteOptions } from "../failover/site.ts";
-import { createGroup, createTopic } from "../grpc/world.ts";
+import { etcdMissing } from "../system/failover/etcd.ts";
+import type { Server } from "../system/failover/server.ts";
+import { Site, type SiteOptions } from "../system/failover/site.ts";
+import { createGroup, createTopic } from "../unit/grpc/world.ts";
 import { sendRequest } from "../harness/requests.ts";
 import {
   installOrSkip,
@@ -28,11 +28,11 @@ import {
   testUnless,
 } from "../harness/skips.ts";
 import { AckLedger } from "./ack_ledger.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { installJava, installJavaPush, installNode, type StartDriver } from "./grpc/driver.ts";
 import { fetchQpid, startQpid } from "./jms/qpid.ts";
-import { freePort } from "./ports.ts";
-import { rmqCommand } from "./rmq.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { rmqCommand } from "../harness/processes/rmq.ts";
 
 const TOPIC = "T";
 const PUSH_GROUP = "push";

@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Failovers under the stock clients that `tests/failover/everything` lacks. The Node.js client runs with
+ * Failovers under the stock clients that `tests/system/failover/everything` lacks. The Node.js client runs with
  * RMQ_INTEROP=all; RMQ_LONG=1 adds broadcasting Java consumers and the proxy.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { adminPeer } from "../../src/requests/ask.ts";
-import { etcdMissing } from "../failover/etcd.ts";
-import { SET, Site } from "../failover/site.ts";
-import { createGroup, createTopic } from "../grpc/world.ts";
+import { etcdMissing } from "../system/failover/etcd.ts";
+import { SET, Site } from "../system/failover/site.ts";
+import { createGroup, createTopic } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, notLongRun, testUnless } from "../harness/skips.ts";
-import { apacheMissing } from "./apache.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { apacheMissing } from "../harness/processes/apache.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
 import { installJava, installNode, type StartDriver } from "./grpc/driver.ts";
-import { freePort } from "./ports.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { startRemotingProxy } from "./remoting_proxy.ts";
-import { startRmq } from "./rmq.ts";
+import { startRmq } from "../harness/processes/rmq.ts";
 
 let startGrpcClient: StartDriver;
 const noGrpcClient = notLongRun ?? await installOrSkip("the Java gRPC client", async () => {

@@ -16,7 +16,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const PROPERTIES = {

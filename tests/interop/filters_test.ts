@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Consumers that filter by SQL92 expressions, against a broker that allows them; the broker is killed half-way. */
 import assert from "node:assert/strict";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver, type Held, type Result } from "./driver.ts";
 import {
   type BrokerSite,
@@ -12,7 +12,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
 /** Messages of each half; they come in a cycle of colors, weights and such that are no number. */

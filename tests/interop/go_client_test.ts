@@ -2,9 +2,15 @@
 /** What the client in Go does, which speaks the same protocol with headers of its own. */
 import { fileURLToPath } from "node:url";
 import { testUnless } from "../harness/skips.ts";
-import { Child } from "./child.ts";
+import { Child } from "../harness/processes/child.ts";
 import { buildGo, whyNoGo } from "./go_program.ts";
-import { newBrokerSite, startBroker, startNameServer, underTest, Workspace } from "./servers.ts";
+import {
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  underTest,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { lazily } from "./suite.ts";
 
 const SOURCE = fileURLToPath(new URL("go", import.meta.url));

@@ -3,8 +3,8 @@
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { notAllInterop } from "../harness/skips.ts";
-import { runToEnd } from "./child.ts";
-import type { Workspace } from "./servers.ts";
+import { runToEnd } from "../harness/processes/child.ts";
+import type { Workspace } from "../harness/processes/servers.ts";
 
 /** Why tests of the module in `source` are skipped, if so. Fetches its dependencies. */
 export function whyNoGo(source: string): string | undefined {

@@ -5,9 +5,15 @@
  */
 import assert from "node:assert/strict";
 import process from "node:process";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver, type Result } from "./driver.ts";
-import { newBrokerSite, startBroker, startNameServer, underTest, Workspace } from "./servers.ts";
+import {
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  underTest,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
 const sorted = (texts: readonly string[]) => [...texts].sort();

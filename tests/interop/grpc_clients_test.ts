@@ -9,10 +9,10 @@ import { setTimeout } from "node:timers/promises";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { Producer } from "../../src/client/mod.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, notLongRun, testUnless } from "../harness/skips.ts";
 import { eventually, until } from "../harness/until.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { Driver as AdminDriver } from "./driver.ts";
 import {
   type Driver,
@@ -23,8 +23,8 @@ import {
   startNode,
 } from "./grpc/driver.ts";
 import { LEASE_MS, SCENARIOS } from "./grpc/scenarios.ts";
-import { freePort } from "./ports.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const start: Record<string, StartDriver> = {};

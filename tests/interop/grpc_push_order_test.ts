@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { added, exactStatuses, unfinishedCount } from "../../src/admin/groups/group_status.ts";
 import { topicConfigOf } from "../../src/requests/topics.ts";
-import { bodyOf } from "../grpc/client.ts";
-import { createGroup, createTopic, startWorld } from "../grpc/world.ts";
+import { bodyOf } from "../unit/grpc/client.ts";
+import { createGroup, createTopic, startWorld } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
 import { type Driver, installNode, type StartDriver } from "./grpc/driver.ts";
-import { Workspace } from "./servers.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 
 let startNode: StartDriver;
 const skip = notAllInterop ?? await installOrSkip("the Node.js gRPC client", async () => {

@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { type AdminPeer, adminPeer } from "../../src/requests/ask.ts";
 import { createUser, putRules } from "../../src/admin/users.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { ACCESS_CONTROL, createGroup, createLiteGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { ACCESS_CONTROL, createGroup, createLiteGroup, createTopic, ROOT } from "../unit/grpc/world.ts";
 import { testUnless } from "../harness/skips.ts";
-import { Child, PATIENCE_MS } from "./child.ts";
-import { freePort } from "./ports.ts";
+import { Child, PATIENCE_MS } from "../harness/processes/child.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { PYTHON_ENV, PYTHON_SOURCE, whyNoPython } from "./python_packages.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { lazily } from "./suite.ts";
 
 const SCENARIOS: Record<string, [messageType: string, what: string]> = {

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { testUnless } from "../harness/skips.ts";
-import { startEchoServer } from "../http2/echo_server.ts";
-import { Child } from "./child.ts";
+import { startEchoServer } from "../unit/grpc/http2/echo_server.ts";
+import { Child } from "../harness/processes/child.ts";
 import { whyNoGo } from "./go_program.ts";
 
 const MODULE = fileURLToPath(new URL("h2spec", import.meta.url));

@@ -6,15 +6,15 @@
 import assert from "node:assert/strict";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { etcdMissing } from "../failover/etcd.ts";
-import { Site } from "../failover/site.ts";
-import { createTopic } from "../grpc/world.ts";
+import { etcdMissing } from "../system/failover/etcd.ts";
+import { Site } from "../system/failover/site.ts";
+import { createTopic } from "../unit/grpc/world.ts";
 import { installOrSkip, isLongRun, notAllInterop, notLongRun, testUnless } from "../harness/skips.ts";
 import { until } from "../harness/until.ts";
-import { apacheMissing } from "./apache.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
+import { apacheMissing } from "../harness/processes/apache.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
 import { fetchQpid, startQpid } from "./jms/qpid.ts";
-import { freePort } from "./ports.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import {
   type BrokerSite,
   type Make,
@@ -22,7 +22,7 @@ import {
   startBroker,
   startNameServer,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 
 const noQpid = notAllInterop ?? await installOrSkip("Qpid JMS", () => fetchQpid("jakarta"));
 const longTest = testUnless(notLongRun, noQpid);

@@ -3,14 +3,14 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { parseAddress } from "../../src/remoting/host_address.ts";
-import { PAIRS } from "../amqp/world.ts";
+import { PAIRS } from "../unit/amqp/world.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
 import { until } from "../harness/until.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { fetchQpid, startQpid } from "./jms/qpid.ts";
-import { PopRequests } from "./pop_requests.ts";
-import { Workspace } from "./servers.ts";
+import { PopRequests } from "../harness/pop_requests.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 
 const noQpid = notAllInterop ?? await installOrSkip("Qpid JMS", () => fetchQpid("jakarta"));
 const COORDINATOR_NAME = "qpid-jms:coordinator";

@@ -6,16 +6,16 @@ import { createUser, putRules } from "../../src/admin/users.ts";
 import { PopConsumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";
-import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../grpc/world.ts";
+import { ACCESS_CONTROL, createGroup, createTopic, ROOT } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { until } from "../harness/until.ts";
-import { apacheMissing } from "./apache.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
+import { apacheMissing } from "../harness/processes/apache.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
 import { type Api, fetchQpid, QPID_VERSIONS, startQpid } from "./jms/qpid.ts";
-import { freePort } from "./ports.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { lazily } from "./suite.ts";
 
 const SCENARIOS = {

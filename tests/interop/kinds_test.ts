@@ -5,8 +5,8 @@
  */
 import assert from "node:assert/strict";
 import process from "node:process";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver, type Held, type Result } from "./driver.ts";
 import {
   type Make,
@@ -16,7 +16,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
 /** The broker that opens the store after the kill. */

@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { createLiteGroup, createTopic } from "../grpc/world.ts";
+import { createLiteGroup, createTopic } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
-import { apacheMissing } from "./apache.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { apacheMissing } from "../harness/processes/apache.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { Driver as Mqadmin } from "./driver.ts";
 import { type Driver, installJava, installNode, type StartDriver } from "./grpc/driver.ts";
-import { freePort } from "./ports.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { lazily } from "./suite.ts";
 
 const JAVA_VERSION = "5.2.2";

@@ -2,10 +2,16 @@
 /** A log in several directories goes from Apache to `rmq` and back, through a kill and a retired directory. */
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
-import type { Child } from "./child.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
-import { spawnRmq } from "./rmq.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { spawnRmq } from "../harness/processes/rmq.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const FILE_BYTES = 1 << 20;

@@ -11,10 +11,10 @@ import process from "node:process";
 import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";
 import { eventually } from "../harness/until.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver } from "./driver.ts";
 import { newPair, type Pair } from "./replica.ts";
-import { startNameServer, Workspace } from "./servers.ts";
+import { startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 
 const isLong = process.env.RMQ_LONG === "1";

@@ -14,13 +14,19 @@ import { writeOffset } from "../../src/requests/offsets.ts";
 import { putTopic, topicConfigOf } from "../../src/requests/topics.ts";
 import { notLongRun } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
-import { Mirrors, readQueue, readTopic, SOURCE_RIGHTS, TestSite } from "../mirror/sites.ts";
-import { type ApacheVersion, startApacheBroker } from "./apache.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
-import { accessControlKeys } from "./closed_broker.ts";
+import { Mirrors, readQueue, readTopic, SOURCE_RIGHTS, TestSite } from "../unit/mirror/sites.ts";
+import { type ApacheVersion, startApacheBroker } from "../harness/processes/apache.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
+import { accessControlKeys } from "../harness/closed_broker.ts";
 import { Driver } from "./driver.ts";
-import { freePort } from "./ports.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace, writeBrokerConfig } from "./servers.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import {
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+  writeBrokerConfig,
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const PROPERTIES = {

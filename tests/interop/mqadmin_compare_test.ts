@@ -11,9 +11,9 @@ import { mkdir, readFile, rm, rmdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
-import { catalogKeys } from "./closed_broker.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
+import { catalogKeys } from "../harness/closed_broker.ts";
 import { Driver, type Held } from "./driver.ts";
 import {
   BROKER,
@@ -26,7 +26,13 @@ import {
   STEPS_497,
   TOPIC,
 } from "./mqadmin_steps.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { ALL_VERSIONS, interopTest, lazily } from "./suite.ts";
 
 const isLong = process.env.RMQ_LONG === "1";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The commands that `mqadmin_compare_test.ts` gives to `rmq` and to Apache, and how far the answers must agree. */
-import type { Make } from "./servers.ts";
+import type { Make } from "../harness/processes/servers.ts";
 
 export const CLUSTER = "ClusterQ";
 export const BROKER = "broker-q";

@@ -9,8 +9,8 @@ import assert from "node:assert/strict";
 import { readdir, rm, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { Perm } from "../../src/protocol/bodies/topic_config.ts";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver, type Result } from "./driver.ts";
 import {
   type BrokerSite,
@@ -20,7 +20,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, presentVersions, VERSIONS } from "./suite.ts";
 
 const CLUSTER = "ClusterM";

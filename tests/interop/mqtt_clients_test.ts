@@ -10,8 +10,8 @@ import { Consumer, Producer } from "../../src/client/mod.ts";
 import { startTestBroker } from "../../src/testing/mod.ts";
 import { opensslTest, withAuthority } from "../harness/certificates.ts";
 import { testUnless } from "../harness/skips.ts";
-import { fetchJars, startJava } from "./apache.ts";
-import { Child, PATIENCE_MS, runToEnd } from "./child.ts";
+import { fetchJars, startJava } from "../harness/processes/apache.ts";
+import { Child, PATIENCE_MS, runToEnd } from "../harness/processes/child.ts";
 import { PYTHON_ENV, whyNoPython } from "./python_packages.ts";
 import { interopTest } from "./suite.ts";
 

@@ -4,8 +4,8 @@
  * broker through each. Then the servers stop one by one.
  */
 import assert from "node:assert/strict";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
 import {
   type BrokerSite,
@@ -16,7 +16,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 
 /** Two of the server under test, and one of each Apache version. */

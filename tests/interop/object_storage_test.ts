@@ -13,11 +13,11 @@ import { notAllInterop, testUnless } from "../harness/skips.ts";
 import { bodiesOf, draft, openStore } from "../harness/store.ts";
 import { TcpProxy } from "../harness/tcp_proxy.ts";
 import { eventually, until } from "../harness/until.ts";
-import { Child } from "./child.ts";
+import { Child } from "../harness/processes/child.ts";
 import { Driver } from "./driver.ts";
-import { rmqCommand } from "./rmq.ts";
-import { BUCKET, hasS3Server, startS3Server } from "./s3_server.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { rmqCommand } from "../harness/processes/rmq.ts";
+import { BUCKET, hasS3Server, startS3Server } from "../harness/processes/s3_server.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const server = lazily(startS3Server);

@@ -5,7 +5,13 @@ import { readdirSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { eventually, until } from "../harness/until.ts";
 import { Driver } from "./driver.ts";
-import { newBrokerSite, startBroker, startNameServer, underTest, Workspace } from "./servers.ts";
+import {
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  underTest,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, MAIN_VERSIONS } from "./suite.ts";
 
 const HOURS = Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";");

@@ -5,13 +5,13 @@
  */
 import assert from "node:assert/strict";
 import mqtt from "mqtt";
-import { problems } from "../health/catalogue.ts";
-import { Site, type SiteBroker } from "../health/site.ts";
+import { problems } from "../system/health/catalogue.ts";
+import { Site, type SiteBroker } from "../system/health/site.ts";
 import { eventually } from "../harness/until.ts";
 import { Driver } from "./driver.ts";
 import { installJava } from "./grpc/driver.ts";
 import { startQpid } from "./jms/qpid.ts";
-import { Workspace } from "./servers.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const PORTS = ["grpcServerPort=0", "mqttPort=0", "amqpPort=0"];

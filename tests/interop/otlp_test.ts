@@ -11,8 +11,8 @@ import { logged } from "../harness/logged.ts";
 import { ManualClock } from "../harness/manual_clock.ts";
 import { testUnless } from "../harness/skips.ts";
 import { until } from "../harness/until.ts";
-import { Child } from "./child.ts";
-import { freePort } from "./ports.ts";
+import { Child } from "../harness/processes/child.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { PYTHON_ENV, PYTHON_SOURCE, whyNoPython } from "./python_packages.ts";
 
 const skip = whyNoPython();

@@ -10,9 +10,9 @@ import { Perm } from "../../src/protocol/bodies/topic_config.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { eventually } from "../harness/until.ts";
-import type { Child } from "./child.ts";
+import type { Child } from "../harness/processes/child.ts";
 import { Driver, type Result } from "./driver.ts";
-import { type PopAnswer, type PoppedMessage, PopRequests } from "./pop_requests.ts";
+import { type PopAnswer, type PoppedMessage, PopRequests } from "../harness/pop_requests.ts";
 import {
   type BrokerSite,
   type Make,
@@ -22,7 +22,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 
 const CLUSTER = "ClusterP";

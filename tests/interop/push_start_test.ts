@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A stock push consumer misses nothing at its start, and does not stand still. */
 import assert from "node:assert/strict";
-import { startOnCall } from "../cli/admin/on_call.ts";
+import { startOnCall } from "../unit/cli/admin/on_call.ts";
 import { Driver } from "./driver.ts";
-import { Workspace } from "./servers.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 import { interopTest, VERSIONS } from "./suite.ts";
 
 for (const version of VERSIONS) {

@@ -6,10 +6,10 @@ import { adminPeer } from "../../src/requests/ask.ts";
 import { changeQuota, quotaUses } from "../../src/admin/quotas.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { startTestBroker, type TestBroker } from "../../src/testing/mod.ts";
-import { ACCESS_CONTROL, createTopic, ROOT } from "../grpc/world.ts";
+import { ACCESS_CONTROL, createTopic, ROOT } from "../unit/grpc/world.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
 import { until } from "../harness/until.ts";
-import { PATIENCE_MS } from "./child.ts";
+import { PATIENCE_MS } from "../harness/processes/child.ts";
 import { installJava, installNode, type StartDriver } from "./grpc/driver.ts";
 import { fetchQpid, startQpid } from "./jms/qpid.ts";
 

@@ -5,7 +5,7 @@ import { adminPeer } from "../../src/requests/ask.ts";
 import { changeQuota, quotaUses } from "../../src/admin/quotas.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { newBrokerSite } from "./servers.ts";
+import { newBrokerSite } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 import { startWorld, withBroker } from "./world.ts";
 

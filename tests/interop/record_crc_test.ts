@@ -2,7 +2,13 @@
 /** Checksums over whole records: Apache checks those that we have written. The other way: store_tool_test.ts. */
 import assert from "node:assert/strict";
 import { Driver } from "./driver.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 const PROPERTIES = { enabledAppendPropCRC: true, forceVerifyPropCRC: true };

@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { noReleasedExecutable, testUnless } from "../harness/skips.ts";
-import { Child } from "./child.ts";
-import { type PoppedMessage, PopRequests } from "./pop_requests.ts";
-import { rmqCommand } from "./rmq.ts";
-import { newBrokerSite, Workspace, writeBrokerConfig } from "./servers.ts";
+import { Child } from "../harness/processes/child.ts";
+import { type PoppedMessage, PopRequests } from "../harness/pop_requests.ts";
+import { rmqCommand } from "../harness/processes/rmq.ts";
+import { newBrokerSite, Workspace, writeBrokerConfig } from "../harness/processes/servers.ts";
 
 const BY_KEY = { order: "true", orderByKey: "true", invisibleTime: "600000", maxAttempts: "1" };
 const bodiesOf = (messages: readonly PoppedMessage[]) => messages.map(({ body }) => body);

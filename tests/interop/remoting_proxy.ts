@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { freePort } from "./ports.ts";
-import { startRmq } from "./rmq.ts";
+import { freePort } from "../harness/processes/ports.ts";
+import { startRmq } from "../harness/processes/rmq.ts";
 
 /** Starts `rmq proxy` with a port for remoting clients. @returns the process, and the clients' "name server" */
 export async function startRemotingProxy(namesrv: string, keys: Record<string, string | boolean> = {}) {

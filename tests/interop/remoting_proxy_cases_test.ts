@@ -5,7 +5,7 @@ import { notLongRun } from "../harness/skips.ts";
 import { caseKey, CASES, OLD } from "./client_cases.ts";
 import type { Driver, Result } from "./driver.ts";
 import { startRemotingProxy } from "./remoting_proxy.ts";
-import { type Make, newBrokerSite, startBroker } from "./servers.ts";
+import { type Make, newBrokerSite, startBroker } from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 import { startWorldOfAll } from "./world.ts";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { MasterApi } from "../../src/requests/master_api.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { eventually } from "../harness/until.ts";
-import type { Child } from "./child.ts";
+import type { Child } from "../harness/processes/child.ts";
 import {
   type BrokerSite,
   type BrokerSiteOptions,
@@ -13,7 +13,7 @@ import {
   newBrokerSite,
   startBroker,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 
 export class Replica {
   readonly site: BrokerSite;

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Stock Java clients on topics whose retention is shorter and longer than the log's, with times to live. */
 import assert from "node:assert/strict";
-import { Rmq } from "../cli/admin/rmq.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
 import { newBrokerSet } from "../harness/broker_set.ts";
-import { aheadClock, expire, EXPIRING } from "../broker/retention/steps.ts";
+import { aheadClock, expire, EXPIRING } from "../unit/broker/retention/steps.ts";
 import { Driver } from "./driver.ts";
-import { Workspace } from "./servers.ts";
+import { Workspace } from "../harness/processes/servers.ts";
 import { interopTest, VERSIONS } from "./suite.ts";
 
 for (const version of VERSIONS) {

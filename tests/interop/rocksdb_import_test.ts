@@ -18,10 +18,10 @@ import { diskFiles } from "../../src/store/files/disk_files.ts";
 import type { Files } from "../../src/store/files/files.ts";
 import { pullCommand } from "../harness/requests.ts";
 import { eventually } from "../harness/until.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
-import { accessControlKeys } from "./closed_broker.ts";
-import { PopRequests } from "./pop_requests.ts";
-import { spawnRmq } from "./rmq.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
+import { accessControlKeys } from "../harness/closed_broker.ts";
+import { PopRequests } from "../harness/pop_requests.ts";
+import { spawnRmq } from "../harness/processes/rmq.ts";
 import {
   type BrokerSite,
   type Make,
@@ -30,7 +30,7 @@ import {
   startNameServer,
   Workspace,
   writeBrokerConfig,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 type Keys = Record<string, string | number | boolean>;

@@ -5,9 +5,15 @@
  */
 import assert from "node:assert/strict";
 import { AdminApi, Consumer, Producer, type ReceivedMessage } from "../../src/client/mod.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
-import { freePort } from "./ports.ts";
+import { freePort } from "../harness/processes/ports.ts";
 import { eventually, until } from "../harness/until.ts";
 
 const MAKES: readonly Make[] = ["rmq", "apache-5.5.0"];

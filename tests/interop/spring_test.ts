@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { adminPeer } from "../../src/requests/ask.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
-import { createTopic } from "../grpc/world.ts";
+import { createTopic } from "../unit/grpc/world.ts";
 import { startTestCluster } from "../harness/cluster.ts";
 import { installOrSkip, notAllInterop, testUnless } from "../harness/skips.ts";
-import { type Child, PATIENCE_MS } from "./child.ts";
+import { type Child, PATIENCE_MS } from "../harness/processes/child.ts";
 import { jarsOf, pathOf, startSpring } from "./spring/spring.ts";
 
 const EXAMPLES = ["spring-jms", "spring-rocketmq"];

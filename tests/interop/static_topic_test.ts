@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import type { Driver, Result } from "./driver.ts";
-import { newBrokerSite, startBroker } from "./servers.ts";
+import { newBrokerSite, startBroker } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 import { startWorld } from "./world.ts";
 

@@ -18,9 +18,9 @@ import { RequestCode } from "../../src/protocol/request_code.ts";
 import { parseJsonObject } from "../../src/protocol/java_json.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { eventually } from "../harness/until.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver } from "./driver.ts";
-import { type BrokerSite, newBrokerSite } from "./servers.ts";
+import { type BrokerSite, newBrokerSite } from "../harness/processes/servers.ts";
 import { interopTest, lazily, MAIN_VERSIONS } from "./suite.ts";
 import { startWorld, withBroker } from "./world.ts";
 

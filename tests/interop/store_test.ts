@@ -10,9 +10,9 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { runsAll } from "../harness/skips.ts";
 import { eventually } from "../harness/until.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { type Result } from "./driver.ts";
-import { type BrokerSite, type Make, newBrokerSite, underTest } from "./servers.ts";
+import { type BrokerSite, type Make, newBrokerSite, underTest } from "../harness/processes/servers.ts";
 import { ALL_VERSIONS, interopTest, lazily, type NeedsOptions, VERSIONS } from "./suite.ts";
 import { startWorld, withBroker, type World } from "./world.ts";
 

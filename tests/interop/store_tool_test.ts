@@ -10,8 +10,8 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers";
 import { run } from "../../src/cli/run.ts";
-import type { ApacheVersion } from "./apache.ts";
-import { type Make, newBrokerSite } from "./servers.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import { type Make, newBrokerSite } from "../harness/processes/servers.ts";
 import { interopTest, lazily, MAIN_VERSIONS } from "./suite.ts";
 import { startWorld, withBroker } from "./world.ts";
 

@@ -3,8 +3,8 @@
 import process from "node:process";
 import { EXPECTED_SKIPS, isLongRun, runsAll, type Skip, testUnless } from "../harness/skips.ts";
 import { teardown } from "../harness/teardown.ts";
-import { apacheMissing, type ApacheVersion } from "./apache.ts";
-import { apacheVersionOf, underTest } from "./servers.ts";
+import { apacheMissing, type ApacheVersion } from "../harness/processes/apache.ts";
+import { apacheVersionOf, underTest } from "../harness/processes/servers.ts";
 
 /** The releases that most tests run with: the newest, and the last of 4.x. */
 export const VERSIONS: readonly ApacheVersion[] = ["5.5.0", "4.9.7"];

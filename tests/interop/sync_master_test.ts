@@ -11,9 +11,9 @@ import process from "node:process";
 import { setTimeout } from "node:timers/promises";
 import { Producer } from "../../src/client/producer.ts";
 import { eventually, until } from "../harness/until.ts";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { newPair, type Pair } from "./replica.ts";
-import { type Make, startNameServer, Workspace } from "./servers.ts";
+import { type Make, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 
 const SENDERS = 8;

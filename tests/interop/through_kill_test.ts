@@ -4,7 +4,7 @@
  * No message is skipped, queues keep their order, and retry counts continue.
  */
 import assert from "node:assert/strict";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver, type Result } from "./driver.ts";
 import {
   type BrokerSite,
@@ -13,7 +13,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, MAIN_VERSIONS, presentVersions } from "./suite.ts";
 
 const COUNT = 24;

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { type Result } from "./driver.ts";
-import { type BrokerSite, type Make, newBrokerSite, underTest } from "./servers.ts";
+import { type BrokerSite, type Make, newBrokerSite, underTest } from "../harness/processes/servers.ts";
 import { interopTest, lazily } from "./suite.ts";
 import { startWorld, withBroker, type World } from "./world.ts";
 

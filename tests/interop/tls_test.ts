@@ -7,16 +7,22 @@ import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Rmq } from "../cli/admin/rmq.ts";
+import { Rmq } from "../unit/cli/admin/rmq.ts";
 import { Authority, mutualTlsKeys, pairsOf, tlsArguments } from "../harness/certificates.ts";
 import { testUnless } from "../harness/skips.ts";
 import { teardown } from "../harness/teardown.ts";
 import { eventually } from "../harness/until.ts";
-import { Child } from "./child.ts";
-import { accessControlKeys } from "./closed_broker.ts";
+import { Child } from "../harness/processes/child.ts";
+import { accessControlKeys } from "../harness/closed_broker.ts";
 import { Driver } from "./driver.ts";
 import { buildGo, whyNoGo } from "./go_program.ts";
-import { type Make, newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import {
+  type Make,
+  newBrokerSite,
+  startBroker,
+  startNameServer,
+  Workspace,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 
 const ADMIN = { accessKey: "operator", secretKey: "correct-horse-battery" };

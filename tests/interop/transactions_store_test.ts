@@ -4,9 +4,15 @@
  * next broker checks the open ones.
  */
 import assert from "node:assert/strict";
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver, type Result } from "./driver.ts";
-import { type BrokerSite, type Make, newBrokerSite, startBroker, underTest } from "./servers.ts";
+import {
+  type BrokerSite,
+  type Make,
+  newBrokerSite,
+  startBroker,
+  underTest,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, MAIN_VERSIONS, presentVersions } from "./suite.ts";
 import { HURRY, startWorldOfAll } from "./world.ts";
 

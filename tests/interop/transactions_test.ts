@@ -5,7 +5,13 @@
  */
 import assert from "node:assert/strict";
 import { Driver, type Result } from "./driver.ts";
-import { type BrokerSite, type Make, newBrokerSite, startBroker, underTest } from "./servers.ts";
+import {
+  type BrokerSite,
+  type Make,
+  newBrokerSite,
+  startBroker,
+  underTest,
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 import { HURRY, startWorldOfAll } from "./world.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The TypeScript client against an Apache broker. */
-import { SCENARIOS } from "../client/simple_scenarios.ts";
-import { newBrokerSite, startBroker, startNameServer, Workspace } from "./servers.ts";
+import { SCENARIOS } from "../unit/client/simple_scenarios.ts";
+import { newBrokerSite, startBroker, startNameServer, Workspace } from "../harness/processes/servers.ts";
 import { interopTest } from "./suite.ts";
 
 interopTest("the TypeScript client works with Apache 5.5.0", { needs: ["5.5.0"], isLong: true }, async () => {

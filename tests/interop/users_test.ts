@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ApacheVersion } from "./apache.ts";
-import type { Child } from "./child.ts";
-import { accessControlKeys } from "./closed_broker.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
+import type { Child } from "../harness/processes/child.ts";
+import { accessControlKeys } from "../harness/closed_broker.ts";
 import { Driver } from "./driver.ts";
 import {
   type BrokerSite,
@@ -14,7 +14,7 @@ import {
   startBroker,
   startNameServer,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { interopTest, lazily, VERSIONS } from "./suite.ts";
 import { HURRY } from "./world.ts";
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Common setup: a name server, drivers of Java clients, and brokers that take turns on a store. */
-import type { ApacheVersion } from "./apache.ts";
+import type { ApacheVersion } from "../harness/processes/apache.ts";
 import { Driver } from "./driver.ts";
 import {
   type BrokerSite,
@@ -10,7 +10,7 @@ import {
   startNameServer,
   underTest,
   Workspace,
-} from "./servers.ts";
+} from "../harness/processes/servers.ts";
 import { presentVersions } from "./suite.ts";
 
 /** System properties that make consumers rebalance every second. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The tag and SQL implementations of `MessageFilter`. */
-import { ExpressionError } from "../../filter/sql/expression_error.ts";
-import { SqlFilter } from "../../filter/sql/sql_filter.ts";
+import { ExpressionError } from "./sql/expression_error.ts";
+import { SqlFilter } from "./sql/sql_filter.ts";
 import type { MessageFilter, PropertyFilter } from "../../store/types.ts";
 
 /** Matches by tag hash. Hashes may collide, so clients compare the tags again. */

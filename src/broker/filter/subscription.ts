@@ -4,7 +4,7 @@
  * hold the tag's hash, so most messages with other tags are never read. As in Apache, a group with an invalid
  * expression is still registered and gets the error when it pulls.
  */
-import { ExpressionError } from "../../filter/sql/expression_error.ts";
+import { ExpressionError } from "./sql/expression_error.ts";
 import {
   ALL_TAGS,
   isTagExpression,

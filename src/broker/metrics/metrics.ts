@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Assembles and exports a broker's metrics, with the names and labels of Apache RocketMQ 5. */
 import { eachSliced } from "../../base/loop/slices.ts";
-import { httpApp, type HttpViews } from "../../http/app.ts";
+import { httpApp, type HttpViews } from "../../base/http/app.ts";
 import { listenProblem } from "../../base/net/listen_problem.ts";
-import { listenHttp } from "../../http/listen.ts";
+import { listenHttp } from "../../base/http/listen.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { type MetricsPage, metricsPage, type PageOptions } from "./page.ts";
 import { getLogger } from "@logtape/logtape";

@@ -5,7 +5,7 @@ import type { BrokerChoice, Cluster } from "../../admin/cluster.ts";
 import type { GroupChange } from "../../admin/groups/group_changes.ts";
 import type { TopicChange } from "../../admin/topics/topic_changes.ts";
 import { isSharedGroup } from "../../protocol/shared_groups.ts";
-import { followsCatalog } from "./catalog_home.ts";
+import { followsCatalog } from "../../admin/catalog/home.ts";
 
 export async function groupReachRemark(cluster: Cluster, choice: BrokerChoice, change: GroupChange) {
   if (choice.broker === undefined || !isSharedGroup(change.group)) return "";

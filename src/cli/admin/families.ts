@@ -6,7 +6,7 @@ export const FAMILIES: readonly Family[] = [
   {
     name: "cluster",
     summary: "Set up, deploy, upgrade and list clusters",
-    load: async () => (await import("./cluster_commands.ts")).clusterCommands,
+    load: async () => (await import("./cluster/commands.ts")).clusterCommands,
   },
   {
     name: "broker",

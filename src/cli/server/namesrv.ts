@@ -99,9 +99,9 @@ async function listeningForLookups(settings: NameServerSettings, ownPort: number
   const { bindAddress, nsaddrHttpPort } = settings;
   if (nsaddrHttpPort === 0) return undefined;
   // Loaded on demand: most name servers have no HTTP port, and start faster without this code.
-  const { httpApp } = await import("../../http/app.ts");
-  const { listenHttp } = await import("../../http/listen.ts");
-  const { nameServerList } = await import("../../http/name_servers.ts");
+  const { httpApp } = await import("../../base/http/app.ts");
+  const { listenHttp } = await import("../../base/http/listen.ts");
+  const { nameServerList } = await import("../../base/http/name_servers.ts");
   const app = httpApp({ nameServers: nameServerList(settings, ownPort) });
   return await orProblem(listenHttp(app, bindAddress, nsaddrHttpPort), `${bindAddress}:${nsaddrHttpPort}`);
 }

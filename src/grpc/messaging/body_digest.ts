@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { md5Into } from "../../base/runtime/digests.ts";
 import type { Steps } from "../../base/loop/steps.ts";
-import type { RequestHead } from "../../http2/request_head.ts";
+import type { RequestHead } from "../http2/request_head.ts";
 import { languageIn } from "../client_headers.ts";
 import { DigestType } from "../generated/definition_pb.ts";
 import type { Writer } from "../wire/writer.ts";

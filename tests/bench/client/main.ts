@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { fileURLToPath } from "node:url";
 import { markdownTable } from "markdown-table";
 import { startTestBroker } from "../../../src/testing/mod.ts";
-import { Rmq } from "../../cli/admin/rmq.ts";
+import { Rmq } from "../../unit/cli/admin/rmq.ts";
 import { installNode, startNode } from "../../interop/grpc/driver.ts";
 import { count, median } from "../figures.ts";
 

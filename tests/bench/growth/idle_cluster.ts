@@ -2,9 +2,9 @@
 /** The processor time that the cluster of `rmq cluster up --local` uses without clients. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { Child, runToEnd } from "../../interop/child.ts";
-import { freePort } from "../../interop/ports.ts";
-import { rmqCommand } from "../../interop/rmq.ts";
+import { Child, runToEnd } from "../../harness/processes/child.ts";
+import { freePort } from "../../harness/processes/ports.ts";
+import { rmqCommand } from "../../harness/processes/rmq.ts";
 import { processCpuSeconds } from "../machine.ts";
 
 const MINUTE_MS = 60_000;

@@ -15,7 +15,7 @@ import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { MessageIndex } from "../../../src/store/index/message_index.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
-import { broker, identity, MemoryNameServer, topics } from "../../namesrv/memory_name_server.ts";
+import { broker, identity, MemoryNameServer, topics } from "../../unit/namesrv/memory_name_server.ts";
 import { SEARCH_JOBS } from "./search_jobs.ts";
 import { BACKLOG_JOBS } from "./backlog_jobs.ts";
 import { CATALOG_JOBS } from "./catalog_jobs.ts";

@@ -6,8 +6,8 @@ import { setImmediate } from "node:timers/promises";
 import type { IncomingRequest } from "../../harness/memory_connection.ts";
 import type { MemoryFiles } from "../../harness/memory_files.ts";
 import { until } from "../../harness/until.ts";
-import { numbered } from "../../mqtt/client.ts";
-import { World } from "../../mqtt/world.ts";
+import { numbered } from "../../unit/mqtt/client.ts";
+import { World } from "../../unit/mqtt/world.ts";
 import type { Job } from "./jobs.ts";
 import type { Site } from "./site.ts";
 

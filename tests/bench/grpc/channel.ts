@@ -6,12 +6,12 @@ import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { ChurnMap } from "../../../src/base/collections/churn_map.ts";
-import { type FrameSink, FrameSplitter, NO_PREFACE } from "../../../src/http2/frame_splitter.ts";
-import { FrameWriter, NO_PAYLOAD } from "../../../src/http2/frame_writer.ts";
-import { Flag, FrameType, PREFACE, Setting } from "../../../src/http2/frames.ts";
-import { encodeHeaders } from "../../../src/http2/hpack_encoder.ts";
-import { STATIC_FIELDS } from "../../../src/http2/hpack_table.ts";
-import { encodeSettings } from "../../../src/http2/settings.ts";
+import { type FrameSink, FrameSplitter, NO_PREFACE } from "../../../src/grpc/http2/frame_splitter.ts";
+import { FrameWriter, NO_PAYLOAD } from "../../../src/grpc/http2/frame_writer.ts";
+import { Flag, FrameType, PREFACE, Setting } from "../../../src/grpc/http2/frames.ts";
+import { encodeHeaders } from "../../../src/grpc/http2/hpack_encoder.ts";
+import { STATIC_FIELDS } from "../../../src/grpc/http2/hpack_table.ts";
+import { encodeSettings } from "../../../src/grpc/http2/settings.ts";
 
 const WINDOW_BYTES = 16 << 20;
 const HPACK_INDEXED = 0x80;

@@ -15,11 +15,11 @@ import { encodeBatch } from "../../../src/protocol/batch_body.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { type AdminPeer, adminPeer, ask } from "../../../src/requests/ask.ts";
-import { TestClient } from "../../grpc/client.ts";
-import { createGroup, createTopic } from "../../grpc/world.ts";
+import { TestClient } from "../../unit/grpc/client.ts";
+import { createGroup, createTopic } from "../../unit/grpc/world.ts";
 import { sendRequest } from "../../harness/requests.ts";
 import { eventually } from "../../harness/until.ts";
-import { PATIENCE_MS } from "../../interop/child.ts";
+import { PATIENCE_MS } from "../../harness/processes/child.ts";
 import { processCpuSeconds } from "../machine.ts";
 import { startServer } from "./servers.ts";
 

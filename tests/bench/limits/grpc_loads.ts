@@ -2,10 +2,10 @@
 import { Buffer } from "node:buffer";
 import { setTimeout } from "node:timers/promises";
 import { deflateSync } from "node:zlib";
-import { Flag, FrameType } from "../../../src/http2/frames.ts";
-import { encodeHeaders } from "../../../src/http2/hpack_encoder.ts";
+import { Flag, FrameType } from "../../../src/grpc/http2/frames.ts";
+import { encodeHeaders } from "../../../src/grpc/http2/hpack_encoder.ts";
 import { SysFlag } from "../../../src/protocol/message/sys_flag.ts";
-import { frame, message, METHODS, receiveRequest } from "../../grpc/client.ts";
+import { frame, message, METHODS, receiveRequest } from "../../unit/grpc/client.ts";
 import { sendRequest } from "../../harness/requests.ts";
 import { FILL_MS, storeLarge } from "./remoting_loads.ts";
 import { type Load, MIB, type Target, times, written } from "./target.ts";

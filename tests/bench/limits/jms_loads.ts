@@ -3,7 +3,7 @@ import { Buffer } from "node:buffer";
 import { setTimeout } from "node:timers/promises";
 import { encodeSource } from "../../../src/amqp/wire/terminus.ts";
 import { Code, describedList, types } from "../../../src/amqp/wire/values.ts";
-import { encoded, WINDOWS } from "../../amqp/raw_client.ts";
+import { encoded, WINDOWS } from "../../unit/amqp/raw_client.ts";
 import { settled, until } from "../../harness/until.ts";
 import { FILL_MS, storeLarge } from "./remoting_loads.ts";
 import { type Load, type Target, times } from "./target.ts";

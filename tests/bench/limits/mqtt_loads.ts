@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { setTimeout } from "node:timers/promises";
 import codec from "mqtt-packet";
-import { type Client, KEPT } from "../../mqtt/client.ts";
+import { type Client, KEPT } from "../../unit/mqtt/client.ts";
 import { until } from "../../harness/until.ts";
 import { FILL_MS } from "./remoting_loads.ts";
 import { type Load, times, written } from "./target.ts";

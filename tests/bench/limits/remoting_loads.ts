@@ -6,7 +6,7 @@ import { encodeHeartbeat } from "../../../src/protocol/bodies/heartbeat.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { pullCommand, sendRequest } from "../../harness/requests.ts";
 import { settled } from "../../harness/until.ts";
-import { requestFrame } from "../../remoting/raw_peer.ts";
+import { requestFrame } from "../../unit/remoting/raw_peer.ts";
 import { type Load, type Target, times, written } from "./target.ts";
 
 /** How long a load that the broker may hold up gets to fill its buffers. */

@@ -10,8 +10,8 @@ import type { SavedOptions } from "../../../src/cli/admin/contexts.ts";
 import type { AdminPeer } from "../../../src/requests/ask.ts";
 import type { Authority } from "../../harness/certificates.ts";
 import { eventually } from "../../harness/until.ts";
-import { Child } from "../../interop/child.ts";
-import { freeBrokerPort, freePort } from "../../interop/ports.ts";
+import { Child } from "../../harness/processes/child.ts";
+import { freeBrokerPort, freePort } from "../../harness/processes/ports.ts";
 
 export const ADMIN = { accessKey: "admin", secretKey: "the-administrator" };
 /** An ordinary user, because a super user skips the rules. */

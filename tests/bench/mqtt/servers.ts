@@ -4,8 +4,8 @@ import { spawnSync } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { join } from "node:path";
-import { Child } from "../../interop/child.ts";
-import { freePort } from "../../interop/ports.ts";
+import { Child } from "../../harness/processes/child.ts";
+import { freePort } from "../../harness/processes/ports.ts";
 import type { Peer } from "../peers.ts";
 import type { Server } from "./loads.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * A sequence of broker requests with ordinary and odd values. `record.ts` records the responses of an Apache
- * broker; `tests/broker/apache_test.ts` compares rmq's. Intended differences are left out.
+ * broker; `tests/unit/broker/apache_test.ts` compares rmq's. Intended differences are left out.
  */
 import { encodeProperties } from "../../../src/protocol/message/properties.ts";
 import { decodeRecord } from "../../../src/protocol/message/record.ts";

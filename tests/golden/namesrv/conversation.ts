@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A sequence of name server requests. `record.ts` records Apache's responses; `tests/namesrv/apache_test.ts`
+ * A sequence of name server requests. `record.ts` records Apache's responses; `tests/unit/namesrv/apache_test.ts`
  * compares rmq's.
  */
 

@@ -2,7 +2,7 @@
 /** Checks of the console that run inside tests which have Apache servers running anyway. */
 import assert from "node:assert/strict";
 import { openConsole } from "../../../src/cli/server/console.ts";
-import { linkOf, type ROOT, Visitor } from "../../console/scene.ts";
+import { linkOf, type ROOT, Visitor } from "../../unit/console/scene.ts";
 import { eventually } from "../../harness/until.ts";
 
 async function visiting(

@@ -13,10 +13,10 @@ import {
   type startScene,
   WITH_USERS,
   withScene,
-} from "../../console/scene.ts";
+} from "../../unit/console/scene.ts";
 import { notAllInterop, testUnless } from "../../harness/skips.ts";
 import { until } from "../../harness/until.ts";
-import { freePort } from "../ports.ts";
+import { freePort } from "../../harness/processes/ports.ts";
 import { chromiumPath, closeBrowser, flawsOf, withPage } from "./browser.ts";
 
 const test = testUnless(notAllInterop, !chromiumPath && "chromium is not installed");

@@ -15,10 +15,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { ROOT } from "../../grpc/world.ts";
+import { ROOT } from "../../unit/grpc/world.ts";
 import { until } from "../../harness/until.ts";
-import { fetchJars, QUICK } from "../apache.ts";
-import { Child, PATIENCE_MS, runToEnd } from "../child.ts";
+import { fetchJars, QUICK } from "../../harness/processes/apache.ts";
+import { Child, PATIENCE_MS, runToEnd } from "../../harness/processes/child.ts";
 
 const JAVA_VERSION = "5.0.8";
 const NODE_VERSION = "1.0.8";

@@ -6,7 +6,7 @@ import { consumerRunningInfo, onlineGroup } from "../../../src/requests/groups.t
 import { added, exactStatuses, unfinishedCount } from "../../../src/admin/groups/group_status.ts";
 import type { Producer } from "../../../src/client/mod.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
-import { createGroup, createTopic } from "../../grpc/world.ts";
+import { createGroup, createTopic } from "../../unit/grpc/world.ts";
 import { eventually } from "../../harness/until.ts";
 import type { Delivery, Driver } from "./driver.ts";
 

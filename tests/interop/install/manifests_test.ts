@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import process from "node:process";
 import { root } from "../../../packaging/tools.ts";
-import { withDirectory } from "../../config/temp_directory.ts";
+import { withDirectory } from "../../unit/config/temp_directory.ts";
 import { EXPECTED_SKIPS, testUnless } from "../../harness/skips.ts";
 import { shell } from "./user.ts";
 

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { API_PAGE, apiReference } from "../../../packaging/api_reference.ts";
 import { findBun, findDeno, root, TSC } from "../../../packaging/tools.ts";
 import { startTestBroker } from "../../../src/testing/mod.ts";
-import { clientPrograms } from "../../examples/manual_programs.ts";
+import { clientPrograms } from "../../system/examples/manual_programs.ts";
 import { teardown } from "../../harness/teardown.ts";
 import { installTest, quickStart, shell, STANDALONE, withStandalone } from "./user.ts";
 

@@ -5,12 +5,12 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
-import { Client } from "../../amqp/world.ts";
-import { TestClient } from "../../grpc/client.ts";
+import { Client } from "../../unit/amqp/world.ts";
+import { TestClient } from "../../unit/grpc/client.ts";
 import { notAllInterop, type Skip, testUnless } from "../../harness/skips.ts";
 import { eventually } from "../../harness/until.ts";
-import { Child } from "../child.ts";
-import { freePort } from "../ports.ts";
+import { Child } from "../../harness/processes/child.ts";
+import { freePort } from "../../harness/processes/ports.ts";
 
 const TIMEOUT_MS = 600_000;
 

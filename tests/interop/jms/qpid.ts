@@ -3,8 +3,8 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { fetchJars, QUICK } from "../apache.ts";
-import { Child } from "../child.ts";
+import { fetchJars, QUICK } from "../../harness/processes/apache.ts";
+import { Child } from "../../harness/processes/child.ts";
 
 export const QPID_VERSIONS = { jakarta: "2.10.0", javax: "1.16.0" } as const;
 export type Api = keyof typeof QPID_VERSIONS;

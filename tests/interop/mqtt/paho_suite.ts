@@ -12,7 +12,7 @@ import { putTopic } from "../../../src/requests/topics.ts";
 import { Perm, topicConfig } from "../../../src/protocol/bodies/topic_config.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import { startTestBroker } from "../../../src/testing/mod.ts";
-import { Client } from "../../mqtt/client.ts";
+import { Client } from "../../unit/mqtt/client.ts";
 
 /** The tests mostly sleep. */
 const AT_ONCE = 6;

@@ -2,8 +2,8 @@
 /** Compiles and starts Spring Boot programs, with the libraries of an example. */
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { fetchJars, QUICK } from "../apache.ts";
-import { Child, runToEnd } from "../child.ts";
+import { fetchJars, QUICK } from "../../harness/processes/apache.ts";
+import { Child, runToEnd } from "../../harness/processes/child.ts";
 
 /** The versions are in each example's `pom.xml`. Count this up when they change, so that they are fetched again. */
 const REVISION = "1";

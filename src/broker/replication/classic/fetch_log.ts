@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
-import { ReplicationSlave, type ReplicationSlaveOptions } from "../../../log_shipping/mod.ts";
+import { ReplicationSlave, type ReplicationSlaveOptions } from "../log_shipping/mod.ts";
 import type { SlaveSource } from "./master_return.ts";
 import { probeOf } from "./slave.ts";
 

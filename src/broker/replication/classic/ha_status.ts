@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { encodeMasterRuntimeInfo, encodeSlaveRuntimeInfo } from "../../../protocol/bodies/ha_runtime_info.ts";
-import type { FollowerState, SlaveState } from "../../../log_shipping/mod.ts";
+import type { FollowerState, SlaveState } from "../log_shipping/mod.ts";
 
 /** The GET_BROKER_HA_STATUS body: the master of a slave, or the slaves of a master. */
 export function haStatus(

@@ -13,12 +13,7 @@ import { isPrivateQueueName } from "../../../protocol/message/private_topics.ts"
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { formatAddress } from "../../../remoting/connection.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
-import {
-  type MasterStream,
-  type Network,
-  ReplicationMaster,
-  ReplicationSlave,
-} from "../../../log_shipping/mod.ts";
+import { type MasterStream, type Network, ReplicationMaster, ReplicationSlave } from "../log_shipping/mod.ts";
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { CopyStep } from "../../state/copy_step.ts";

@@ -5,7 +5,7 @@ import { MasterApi } from "../../../requests/master_api.ts";
 import { formatAddress } from "../../../remoting/connection.ts";
 import { parseAddress } from "../../../remoting/host_address.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
-import type { FollowerState, MasterProbe, MasterToFollow } from "../../../log_shipping/mod.ts";
+import type { FollowerState, MasterProbe, MasterToFollow } from "../log_shipping/mod.ts";
 import type { CopyStep } from "../../state/copy_step.ts";
 import type { Topics } from "../../topics/topics.ts";
 import { ChangeListener } from "./change_notices.ts";

@@ -8,7 +8,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
-import { compareEnds, type LogEnd, logEndOf } from "../../../log_shipping/controlled/epochs.ts";
+import { compareEnds, type LogEnd, logEndOf } from "../log_shipping/controlled/epochs.ts";
 import type { MemberRole } from "./member_role.ts";
 
 const logger = getLogger(["rmq", "member"]);

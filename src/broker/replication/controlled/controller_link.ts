@@ -14,7 +14,7 @@ import { parseJsonObject } from "../../../protocol/java_json.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
-import { type LogEnd, logEndOf } from "../../../log_shipping/controlled/epochs.ts";
+import { type LogEnd, logEndOf } from "../log_shipping/controlled/epochs.ts";
 import type { OtherMembers } from "./candidacy.ts";
 import type { InSyncPeers, Peer, Peers } from "./disk_watch.ts";
 import type { PeerClient } from "./log_follower.ts";

@@ -3,7 +3,7 @@
  * Judges whether one slave keeps up. Time is counted in ticks of the master's own timer, so a stall of the
  * master counts once and is not blamed on the slave.
  */
-import type { Follower } from "../../../log_shipping/controlled/master_stream.ts";
+import type { Follower } from "../log_shipping/controlled/master_stream.ts";
 
 export const TICK_MS = 250;
 

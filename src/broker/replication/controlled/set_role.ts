@@ -9,7 +9,7 @@ import { ResponseCode } from "../../../protocol/response_code.ts";
 import { isLightName } from "../../../protocol/topic_name.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
-import type { ReplicationMaster } from "../../../log_shipping/mod.ts";
+import type { ReplicationMaster } from "../log_shipping/mod.ts";
 import { MemberPositionWriter } from "../../../store/backup/standing.ts";
 import type { QueueLocks } from "../../clients/queue_locks.ts";
 import type { BrokerContext } from "../../context.ts";

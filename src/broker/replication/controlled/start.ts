@@ -11,7 +11,7 @@ import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { type Lender, LentClient } from "../../../access/lending.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
 import { RemotingServer, type RemotingServerOptions } from "../../../remoting/server.ts";
-import type { Network } from "../../../log_shipping/mod.ts";
+import type { Network } from "../log_shipping/mod.ts";
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { KeptUsers } from "../../access.ts";

@@ -2,7 +2,7 @@
 /**
  * A cache of send headers. A producer's consecutive headers differ only in queue, time, keys, tags, message
  * group, opaque and signature, so a comparison with the previous header replaces parsing.
- * `fast_send_test.ts` and `tests/fuzz/sends_test.ts` check that both give the same result.
+ * `fast_send_test.ts` and `tests/simulation/fuzz/sends_test.ts` check that both give the same result.
  */
 import { Buffer } from "node:buffer";
 import { naturalIn } from "../../../base/text/ascii.ts";

@@ -23,7 +23,7 @@ import type { Cell } from "../../command/columns.ts";
 import { confirm } from "../../command/confirm.ts";
 import type { Output } from "../../command/output.ts";
 import { formatMoment } from "../../command/text.ts";
-import { dropFromCatalog, isInCatalog } from "../catalog_home.ts";
+import { dropFromCatalog, isInCatalog } from "../../../admin/catalog/home.ts";
 import { adminCommand, type Context, numberOption, yesOption } from "../command.ts";
 
 const controllerOption = {

@@ -8,21 +8,16 @@ import {
   portsOf,
   readDescription,
   readDocument,
-} from "../../../../src/cli/admin/deployment/description.ts";
-import { generate, writeGenerated } from "../../../../src/cli/admin/deployment/generate.ts";
-import { RunningCluster } from "../../../../src/cli/admin/deployment/readiness.ts";
-import { argumentsOf, serversOf, titleOf } from "../../../../src/cli/admin/deployment/servers.ts";
-import {
-  addressAt,
-  localSite,
-  nameServerAddresses,
-  type Site,
-} from "../../../../src/cli/admin/deployment/site.ts";
+} from "../../../../src/deploy/description.ts";
+import { generate, writeGenerated } from "../../../../src/deploy/generate.ts";
+import { RunningCluster } from "../../../../src/deploy/readiness.ts";
+import { argumentsOf, serversOf, titleOf } from "../../../../src/deploy/servers.ts";
+import { addressAt, localSite, nameServerAddresses, type Site } from "../../../../src/deploy/site.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
 import { type AdminPeer, adminPeer } from "../../../../src/requests/ask.ts";
-import { Child, PATIENCE_MS, runToEnd } from "../../../interop/child.ts";
-import { freePort } from "../../../interop/ports.ts";
-import { rmqCommand, spawnRmq } from "../../../interop/rmq.ts";
+import { Child, PATIENCE_MS, runToEnd } from "../../../harness/processes/child.ts";
+import { freePort } from "../../../harness/processes/ports.ts";
+import { rmqCommand, spawnRmq } from "../../../harness/processes/rmq.ts";
 import { BROKER_NAME } from "../../grpc/messages.ts";
 import { SHORT_LEASES } from "../../grpc/servers.ts";
 

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+/** A consumer group with two members, each a process that runs the TypeScript client. */
+import { Consumer, type Message, SimpleConsumer } from "../../../../src/client/mod.ts";
+import { connectionOf, idsIn, parseBody, TOPIC } from "./producers.ts";
+import { type Process, sleep } from "./runtime/process.ts";
+import type { World } from "./world.ts";
+
+export type Mode = "pull" | "pop" | "ordered" | "broadcast";
+
+const LEASE_MS = 6000;
+/** A late ack succeeds and changes nothing. A lease can begin five seconds before its response, on a slow disk. */
+const IN_TIME_MS = LEASE_MS - 5100;
+const RETRY_DELAYS_MS = [3000, 15_000];
+/** Longer than a handler may take. */
+const HANG_MS = 20_000;
+const MAX_HANDLING_MS = 12_000;
+
+interface Member {
+  /** Its name in the model. */
+  readonly reader: string;
+  readonly name: string;
+  /** When a broker last sent each message to it. */
+  readonly servedMs: Map<number, number>;
+  process?: Process | undefined;
+  consumer?: { stop(): Promise<void> } | undefined;
+}
+
+export class Group {
+  readonly members: readonly Member[];
+  #isAway = true;
+  /** `reader id` of the messages that have failed once. */
+  readonly #failed = new Set<string>();
+
+  constructor(readonly world: World, readonly name: string, public mode: Mode, readonly user?: string) {
+    this.members = [1, 2].map((number) => ({
+      name: `${name}${number}`,
+      reader: mode === "broadcast" ? `${name}${number}` : name,
+      servedMs: new Map(),
+    }));
+    for (const reader of this.readers) {
+      world.model.subscribed(reader, {
+        topic: TOPIC,
+        startsAtFirst: true,
+        isOrdered: mode === "ordered",
+        movesRetries: mode === "pull",
+      });
+    }
+  }
+
+  get readers(): string[] {
+    return [...new Set(this.members.map(({ reader }) => reader))];
+  }
+
+  get creation(): string {
+    const broadcast = this.mode === "broadcast" ? " --delivery broadcast --member-timeout 7d" : "";
+    const retention = this.world.has("long retention") ? " --dlq-retention 365d" : "";
+    return `group create ${this.name} --replace --retries 2${broadcast}${retention}`;
+  }
+
+  /** Runs in the operator's process. */
+  async create(): Promise<void> {
+    await this.world.operator.define(this.creation);
+    this.world.groups.push(this);
+    this.start();
+  }
+
+  start(): void {
+    this.#isAway = false;
+    for (const member of this.members) this.#startMember(member);
+  }
+
+  /** Kills the members, and keeps them away until `start`. */
+  kill(): void {
+    this.#isAway = true;
+    for (const { process } of this.members) process?.kill();
+  }
+
+  /** Stops a member as on SIGTERM. It starts again. */
+  restart({ process, consumer }: Member): void {
+    process?.post(() => {
+      void consumer?.stop().then(() => process.kill());
+      process.after(10_000, () => process.kill());
+    });
+  }
+
+  /** Tells the model that messages may come again, for as long as `change` takes and its outcome is unknown. */
+  async repeating(change: () => Promise<boolean>): Promise<void> {
+    const ends = this.readers.map((reader) => this.world.model.mayRepeat(reader));
+    if (await change()) { for (const end of ends) end(); }
+  }
+
+  /** Shows the model the dead letters. @returns false if a broker has not answered */
+  async listDeadLetters(): Promise<boolean> {
+    const answer = await this.world.operator.read(
+      `dlq show ${this.name} --all --limit 10000`,
+      /no dead letters/,
+    );
+    if (answer === undefined) return false;
+    const letters: { state: string; message: { body: string } }[] = answer.letters ?? [];
+    const ids = (isDead: boolean) =>
+      letters.filter(({ state }) => (state === "dead") === isDead).map(({ message }) =>
+        parseBody(message.body).id
+      );
+    for (const reader of this.readers) this.world.model.listedDeadLetters(reader, ids(true), ids(false));
+    return true;
+  }
+
+  #startMember(member: Member): void {
+    if (this.#isAway || member.process !== undefined) return;
+    member.process = this.world.spawn(member.name, (process) => {
+      const consuming = this.mode === "pull" ? this.#pull(member, process) : this.#pop(member, process);
+      // An application that can't start exits.
+      consuming.catch(() => process.kill());
+    });
+    member.process.onPacket = (packet, servedMs) => {
+      for (const id of idsIn(packet)) {
+        member.servedMs.set(id, servedMs);
+        this.world.model.served(member.reader, id, servedMs);
+      }
+    };
+    member.process.onDeath = () => {
+      member.process = member.consumer = undefined;
+      this.world.scheduler.after(1500, () => this.#startMember(member));
+    };
+  }
+
+  get #options() {
+    return {
+      ...connectionOf(this.world, this.user),
+      group: this.name,
+      subscriptions: { [TOPIC]: "*" },
+      from: "first" as const,
+    };
+  }
+
+  #pull(member: Member, process: Process): Promise<void> {
+    const consumer = new Consumer({
+      ...this.#options,
+      batchCount: 1,
+      onMessages: async ([{ body }]) => {
+        if (!await this.#handle(member, process, body)) throw new Error("the handler fails");
+      },
+    });
+    member.consumer = consumer;
+    return consumer.on("error", () => {}).start();
+  }
+
+  #pop(member: Member, process: Process): Promise<void> {
+    const consumer = new SimpleConsumer({
+      ...this.#options,
+      clientId: member.name,
+      orderly: this.mode === "ordered",
+      maxUnacked: 8,
+      leaseMs: LEASE_MS,
+      maxHandlingMs: MAX_HANDLING_MS,
+      retryDelaysMs: RETRY_DELAYS_MS,
+    });
+    member.consumer = consumer;
+    const onMessage = async (message: Message) => {
+      const { model, scheduler } = this.world;
+      const { id } = parseBody(message.body);
+      const inTimeMs = member.servedMs.get(id)! + IN_TIME_MS;
+      if (!await this.#handle(member, process, message.body)) return void message.retry();
+      const isInTime = () => !process.isDead && scheduler.wallMs < inTimeMs && model.skewMs === 0;
+      message.ack().then(() => isInTime() && model.confirmed(member.reader, id), () => {});
+    };
+    return consumer.on("error", () => {}).run(onMessage, { concurrency: 3 });
+  }
+
+  /** @returns whether the handler has succeeded */
+  async #handle({ reader }: Member, process: Process, body: Uint8Array): Promise<boolean> {
+    const { model, isHealing } = this.world;
+    if (process.isDead) return false;
+    const { id, trouble: planned } = parseBody(body);
+    const isFirst = !this.#failed.has(`${reader} ${id}`);
+    const trouble = isHealing || !isFirst && (planned === "fails-once" || planned === "hangs")
+      ? "none"
+      : planned;
+    model.delivered(reader, id);
+    if (trouble !== "none") this.#failed.add(`${reader} ${id}`);
+    await sleep(trouble === "hangs" ? HANG_MS : process.random.between(1, 40));
+    if (trouble === "crashes") process.kill();
+    if (trouble === "none") model.consumed(reader, id);
+    return trouble === "none";
+  }
+}

@@ -1,0 +1,244 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The name server, the controllers and the brokers of a run. Only etcd is imitated. */
+import { type RunningBroker, startBroker } from "../../../../src/broker/broker.ts";
+import { mqttServers } from "../../../../src/cli/server/mqtt.ts";
+import { Controller } from "../../../../src/controller/controller.ts";
+import { startNameServer } from "../../../../src/namesrv/name_server.ts";
+import { RemotingClient } from "../../../../src/remoting/client.ts";
+import { Dispatch } from "../../../../src/remoting/dispatch.ts";
+import { NameServerApi } from "../../../../src/requests/name_server_api.ts";
+import { RemotingServer } from "../../../../src/remoting/server.ts";
+import { type MemoryBrokerConfig, memoryBrokerConfig } from "../../../harness/memory_broker.ts";
+import { MemoryEngine } from "../../../harness/memory_engine.ts";
+import { MemoryFiles } from "../../../harness/memory_files.ts";
+import { nameServerSettingsOf } from "../../../harness/name_server_settings.ts";
+import type { SeededRandom } from "../../../harness/seeded_random.ts";
+import { ANY_PORT } from "./runtime/network.ts";
+import { type Process, sleep } from "./runtime/process.ts";
+import type { World } from "./world.ts";
+
+export const LOG_FILE_BYTES = 32_768;
+export const LOG_RETENTION_HOURS = 24;
+export const ROOT = { accessKey: "root", secretKey: "simulated-secret" };
+export const CATALOG_KEY = "catalogSet=broker-a";
+const CONTROLLER_PORT = 9878;
+
+/** Tiny files, and short times where the defaults would only make a run longer. */
+const KEYS = [
+  `mappedFileSizeCommitLog=${LOG_FILE_BYTES}`,
+  "mappedFileSizeConsumeQueue=400",
+  "mappedFileSizeTimerLog=5200",
+  "maxMessageSize=8192",
+  "maxTransferCountOnMessageInMemory=4",
+  "dedupMaxMemory=262144",
+  "maxMemoryBytes=4294967296",
+  `fileReservedTime=${LOG_RETENTION_HOURS}`,
+  `deleteWhen=${Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";")}`,
+  "flushConsumeQueueThoroughInterval=3000",
+  "flushCommitLogThoroughInterval=3000",
+  "cleanResourceInterval=2000",
+  "cleanFileForciblyEnable=false",
+  "autoCreateTopicEnable=false",
+  "messageDelayLevel=1s 2s 3s 15s 5s",
+  "flushDiskType=SYNC_FLUSH",
+  "tls.server.mode=disabled",
+];
+
+/** A server's host. A supervisor restarts its process, unless a fault holds it down. */
+export class Machine {
+  process: Process | undefined;
+  #holdCount = 0;
+
+  constructor(readonly world: World, readonly name: string, readonly main: (process: Process) => unknown) {}
+
+  get ip(): string {
+    return this.world.host(this.name).ip;
+  }
+
+  start(): void {
+    if (this.process !== undefined || this.#holdCount > 0) return;
+    this.process = this.world.spawn(this.name, this.main, this.newFiles());
+    this.process.onDeath = () => {
+      this.process = undefined;
+      this.world.scheduler.after(1000, () => this.start());
+    };
+  }
+
+  /** @returns a function that lets the machine start again */
+  holdDown(): () => void {
+    this.#holdCount++;
+    return () => {
+      this.#holdCount--;
+      this.start();
+    };
+  }
+
+  protected newFiles(): MemoryFiles | undefined {
+    return undefined;
+  }
+}
+
+export class BrokerMachine extends Machine {
+  files: MemoryFiles;
+  /** How long a sync takes at most. */
+  maxSyncMs = 3;
+  broker: RunningBroker | undefined;
+  #config: MemoryBrokerConfig | undefined;
+
+  constructor(world: World, name: string, readonly set: string, readonly keys: readonly string[]) {
+    super(world, name, (process) => this.#run(process));
+    this.files = this.newDisk();
+  }
+
+  newDisk(): MemoryFiles {
+    const { world, name } = this;
+    const random = world.randomFor(`disk of ${name}`);
+    return new MemoryFiles({
+      nowMs: () => world.scheduler.wallMs + world.host(name).skewMs,
+      syncDelay: () => sleep(random.between(1, this.maxSyncMs)),
+    });
+  }
+
+  /** Stops as on SIGTERM. */
+  stop(): void {
+    const { process, broker } = this;
+    if (broker === undefined) process?.kill();
+    else process?.post(() => void broker.stop().catch(() => {}).then(() => process.kill()));
+  }
+
+  cutPower(random: SeededRandom): void {
+    this.world.host(this.name).bootCount++;
+    this.process?.kill(true);
+    this.files = this.files.crash(random);
+  }
+
+  protected override newFiles(): MemoryFiles {
+    this.broker = undefined;
+    this.files = this.files.kill();
+    return this.files;
+  }
+
+  async #run(process: Process): Promise<void> {
+    this.#config ??= memoryBrokerConfig([
+      ...KEYS,
+      ...this.world.features.flatMap(({ keys = [] }) => keys),
+      `brokerName=${this.set}`,
+      `brokerIP1=${this.ip}`,
+      `brokerIP2=${this.ip}`,
+      `namesrvAddr=${this.world.servers.nameServers}`,
+      ...this.keys,
+    ]);
+    const { settings, live, blackList } = this.#config;
+    try {
+      const broker = await startBroker({
+        settings: () => settings,
+        config: live,
+        configBlackList: blackList,
+        files: process.files!,
+        clock: process,
+        servers: mqttServers(settings),
+      });
+      if (!process.isDead) this.broker = broker;
+    } catch (error) {
+      if (!process.isDead) this.world.tell(`${this.name} does not start: ${(error as Error).message}`);
+      process.kill();
+    }
+  }
+}
+
+export class Servers {
+  readonly brokers: BrokerMachine[] = [];
+  /** The name server and the controllers. */
+  readonly others: Machine[] = [];
+  /** The brokers of a mirror's target. Faults strike them too. */
+  readonly targets: BrokerMachine[] = [];
+  /** The host of the name server that applications use. */
+  nameServerOfClients = "namesrv";
+  readonly #world: World;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  get nameServers(): string {
+    return this.addressOf("namesrv");
+  }
+
+  addressOf(nameServer: string): string {
+    return `${this.#world.host(nameServer).ip}:${ANY_PORT}`;
+  }
+
+  get sets(): string[] {
+    return [...new Set(this.brokers.map(({ set }) => set))];
+  }
+
+  start(): void {
+    const world = this.#world;
+    const ofCatalog = [CATALOG_KEY, `innerClientAuthenticationCredentials=${JSON.stringify(ROOT)}`];
+    this.others.push(nameServerMachine(world, "namesrv", world.has("catalog") ? ofCatalog : []));
+    if (world.has("controlled sets")) {
+      const etcd = new MemoryEngine(world.spawn("etcd", () => {}));
+      const main = (process: Process) => runController(process, etcd);
+      this.others.push(new Machine(world, "controller1", main), new Machine(world, "controller2", main));
+    }
+    for (const machine of this.others) machine.start();
+    this.addSet();
+    if (world.has("two sets")) this.addSet();
+    if (world.has("three sets")) this.addSet();
+  }
+
+  /** Waits in the operator's process until the name server knows a master of each set, and all slaves. */
+  async untilRegistered(): Promise<void> {
+    const client = new RemotingClient();
+    const nameServer = NameServerApi.at(client, this.nameServers);
+    for (;;) {
+      const info = await nameServer.clusterInfo().catch(() => undefined);
+      const ids = [...info?.brokerAddrTable.values() ?? []].flatMap((
+        { brokerAddrs },
+      ) => [...brokerAddrs.keys()]);
+      const masterCount = ids.filter((id) => id === 0).length;
+      if (ids.length === this.brokers.length && masterCount === this.sets.length) return client.close();
+      await sleep(500);
+    }
+  }
+
+  /** @returns its name */
+  addSet(): string {
+    const letter = "abcdefgh"[this.sets.length];
+    const set = `broker-${letter}`;
+    for (const [index, keys] of this.#memberKeys().entries()) {
+      const machine = new BrokerMachine(this.#world, `${letter}${index + 1}`, set, keys);
+      this.brokers.push(machine);
+      machine.start();
+    }
+    return set;
+  }
+
+  #memberKeys(): string[][] {
+    if (this.#world.has("slaves")) return [["brokerRole=SYNC_MASTER"], ["brokerRole=SLAVE", "brokerId=1"]];
+    if (!this.#world.has("controlled sets")) return [[]];
+    const addresses = this.others.slice(1).map(({ ip }) => `${ip}:${CONTROLLER_PORT}`);
+    const keys = ["enableControllerMode=true", `controllerAddr=${addresses.join(";")}`];
+    return [keys, keys];
+  }
+}
+
+export function nameServerMachine(world: World, name: string, keys: readonly string[]): Machine {
+  // A name server on any free port keeps no file.
+  const settings = nameServerSettingsOf("/nowhere", "tls.server.mode=disabled", ...keys);
+  return new Machine(world, name, (clock) => startNameServer(settings, { clock }));
+}
+
+async function runController(process: Process, etcd: MemoryEngine): Promise<void> {
+  const host = process.host.ip;
+  const dispatch = new Dispatch();
+  await RemotingServer.listen({ host, port: CONTROLLER_PORT, clock: process, dispatch });
+  const controller = new Controller({
+    engine: etcd.connect(),
+    clock: process,
+    notifier: new RemotingClient({ clock: process, credentials: ROOT }),
+    address: `${host}:${CONTROLLER_PORT}`,
+    group: "rmq",
+  });
+  dispatch.override(controller.handlers);
+}
