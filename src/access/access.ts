@@ -20,7 +20,7 @@ export interface Need {
   readonly isAnyTopic?: true;
   /** A rule that allows the action on any resource is enough. */
   readonly isAnyResource?: true;
-  /** The request passes without this right, and its response shows less; see `gate/sight.ts`. */
+  /** The request passes without this right, and its response shows less; see `gate/visibility.ts`. */
   readonly onlyNarrows?: true;
   /** The right that decides if no rule matches this one. */
   readonly otherwise?: Need;

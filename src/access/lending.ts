@@ -11,7 +11,7 @@ import { RemotingClient, type RemotingClientOptions } from "../remoting/client.t
 const WAIVED_CALL_MS = 180_000;
 
 /**
- * Whose clients a `LentClient` acts for. The ports count apart, or two servers in a dry run would keep each other from
+ * Whose clients a `DelegatingClient` acts for. The ports count apart, or two servers in a dry run would keep each other from
  * signing for ever: an unsigned request is itself waived, on the other server's remoting port.
  */
 export type ClientPort = "remoting" | "grpc" | "mqtt" | "amqp" | "any";
@@ -46,7 +46,7 @@ function portOf(request: string): ClientPort {
   return Number.isInteger(Number(request)) ? "remoting" : "grpc";
 }
 
-export class LentClient extends RemotingClient {
+export class DelegatingClient extends RemotingClient {
   /** @param lender undefined while no access control is open; requests are then unsigned */
   constructor(
     readonly port: ClientPort,
@@ -58,4 +58,4 @@ export class LentClient extends RemotingClient {
 }
 
 /** The type for code that acts for a client. A server's own `RemotingClient` does not have it. */
-export type LentRequests = Pick<LentClient, "request" | "port">;
+export type LentRequests = Pick<DelegatingClient, "request" | "port">;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { inParallel } from "../base/loop/in_parallel.ts";
 import { splitAddresses } from "../base/net/addresses.ts";
-import { isPartial } from "../protocol/sight.ts";
+import { isPartial } from "../protocol/visibility.ts";
 import type { AdminPeer } from "../requests/ask.ts";
 import { BY_SLAVE_FIELD, UNCONFIRMED_SLAVES_FIELD } from "../protocol/headers/member.ts";
 import { nameServerFacts } from "../requests/brokers.ts";

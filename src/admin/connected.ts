@@ -12,7 +12,7 @@ import {
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { askFor } from "../requests/ask.ts";
 import { type BrokerChoice, type Cluster, memberName } from "./cluster.ts";
 import { byName } from "./names.ts";

@@ -8,7 +8,7 @@ import {
   sessionsRequest,
 } from "../protocol/bodies/mqtt_sessions.ts";
 import { RequestCode } from "../protocol/request_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { type AdminPeer, askJson } from "../requests/ask.ts";
 
 export function mqttSessions(

@@ -12,7 +12,7 @@ import {
 import { parseJsonObject } from "../protocol/java_json.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { successful } from "../requests/answer.ts";
 import { type AdminPeer, answerTo } from "../requests/ask.ts";
 import { type Answers, type Broker, memberName } from "./cluster.ts";

@@ -2,14 +2,14 @@
 /** What every folder of a broker is given when it opens. */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
-import { type Lender, LentClient } from "../access/lending.ts";
+import { DelegatingClient, type Lender } from "../access/lending.ts";
 import type { AcceptCounts } from "../base/tls/accept_counts.ts";
 import type { Clock } from "../base/loop/clock.ts";
 import type { Family } from "../base/metric_family.ts";
 import type { BrokerSettings } from "../config/broker_settings.ts";
 import type { JmsHolder } from "../protocol/bodies/jms_holders.ts";
 import type { BacklogLimits, SubscriberBacklog, SubscriberLoss } from "../protocol/mqtt_groups.ts";
-import type { Sight } from "../protocol/sight.ts";
+import type { Visibility } from "../protocol/visibility.ts";
 import { RemotingClient } from "../remoting/client.ts";
 import type { Connected } from "../remoting/connected.ts";
 import { formatAddress, type HostAddress } from "../remoting/connection.ts";
@@ -44,7 +44,7 @@ export interface ProtocolReport extends PortReport {
   /** The JMS clients that have these messages of a group. */
   holders?(group: string, places: readonly string[]): Promise<JmsHolder[]>;
   /** Answers an admin request that is meant for this server. */
-  administer?(code: number, fields: Record<string, string> | null, sight?: Sight): Promise<object>;
+  administer?(code: number, fields: Record<string, string> | null, visibility?: Visibility): Promise<object>;
 }
 
 export interface BrokerContext {
@@ -64,14 +64,14 @@ export interface BrokerContext {
   /** Sends the broker's own requests to name servers and other brokers. */
   readonly client: RemotingClient;
   /** Sends the requests that a client has caused, or that carry its data. */
-  readonly lentClient: LentClient;
+  readonly delegatingClient: DelegatingClient;
   /** Set once access control is open. */
   readonly lending: { lender?: Lender };
   /** Filled as they open. */
   readonly remotingPorts: { readonly connections?: Iterable<SocketConnection> }[];
   readonly grpc: GrpcReport;
   /** Asks and answers the MQTT servers of other masters. `answer` is also set if this master has no MQTT port. */
-  readonly mqttMaster: { readonly client: LentClient; answer?: Handler };
+  readonly mqttMaster: { readonly client: DelegatingClient; answer?: Handler };
   /** The open ports, by protocol name in lower case. */
   readonly protocols: Map<string, ProtocolReport>;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
@@ -93,11 +93,11 @@ export async function openContext(
     storeHost,
     remotingPorts: [],
     grpc: {},
-    mqttMaster: { client: new LentClient("mqtt", () => lending.lender, clientOptions) },
+    mqttMaster: { client: new DelegatingClient("mqtt", () => lending.lender, clientOptions) },
     protocols: new Map(),
     address: () => formatAddress({ host: advertisedHost, port: storeHost.port }),
     client: new RemotingClient(clientOptions),
-    lentClient: new LentClient("any", () => lending.lender, clientOptions),
+    delegatingClient: new DelegatingClient("any", () => lending.lender, clientOptions),
     lending,
   };
 }

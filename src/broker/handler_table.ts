@@ -150,7 +150,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       locks: parts.locks,
       quorum: new LockQuorum({
         clock: parts.clock,
-        client: parts.lentClient,
+        client: parts.delegatingClient,
         settings: parts.settings,
         others,
       }),

@@ -6,7 +6,7 @@ import { type Network, ProtectedNetwork } from "./replication/log_shipping/mod.t
 import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { Catalog } from "./catalog/catalog.ts";
-import { noteStartSinceRestore, SetCopy } from "./catalog/set_copy.ts";
+import { noteStartSinceRestore, SetReplica } from "./catalog/set_replica.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
 import { firstWaitingOffset } from "./copies/first_waiting.ts";
@@ -90,14 +90,16 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const { quotas, mayProduce, isGenuine } = access;
   const catalogCopy = settings().catalogSet === undefined
     ? undefined
-    : new SetCopy(context, { ...access, topics, groups }, options.keptUsers);
+    : new SetReplica(context, { ...access, topics, groups }, options.keptUsers);
   noteStartSinceRestore(context);
   const accessCopySteps = catalogCopy ? [catalogCopy.copyStep] : access.accessCopySteps;
   const takeUsers = async (slave: AskedSlave) => {
     await catalogCopy?.restore(slave.api, slave.address);
     await access.takeUsers(slave);
   };
-  onStop(() => [context.client, context.lentClient, context.mqttMaster.client].forEach((one) => one.close()));
+  onStop(() =>
+    [context.client, context.delegatingClient, context.mqttMaster.client].forEach((one) => one.close())
+  );
   const tables = { store, topics, groups, offsets, ...notes };
   await reconcileTables(context, tables, { network, givesUpSlaveLog, stopping, takeUsers });
   const { clients, locks, filters } = openClients(context, store);

@@ -95,7 +95,7 @@ interface BrokerView extends
   readonly durability: Pick<BrokerParts["durability"], "when">;
   readonly groups: Pick<BrokerParts["groups"], "get" | "find">;
   readonly groupTable: Pick<BrokerParts["groups"], "table" | "dataVersion">;
-  /** Asks another broker where its ports are. A request for a client needs a `LentClient`. */
+  /** Asks another broker where its ports are. A request for a client needs a `DelegatingClient`. */
   readonly askBroker: RemotingClient["request"];
   /** As `/readyz` answers. */
   isReady(): boolean;

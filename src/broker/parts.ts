@@ -62,7 +62,7 @@ export const GRPC_ADDRESS = "grpcAddress";
 export interface BrokerParts extends
   Pick<
     BrokerContext,
-    "client" | "lentClient" | "remotingPorts" | "grpc" | "protocols" | "mqttMaster" | "acceptCounts"
+    "client" | "delegatingClient" | "remotingPorts" | "grpc" | "protocols" | "mqttMaster" | "acceptCounts"
   > {
   access: Access;
   grpcAccess: Access;

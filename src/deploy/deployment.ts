@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
 import type { Cluster } from "../admin/cluster.ts";
-import { PARCELS_NAMESPACE } from "../protocol/headers/name_server.ts";
+import { CONFIG_BUNDLES_NAMESPACE } from "../protocol/headers/name_server.ts";
 import { confirm } from "../cli/command/confirm.ts";
 import { handOverCatalog, movesCatalog, recoverCatalog } from "./catalog.ts";
 import { asAdministrator, asInnerUser, saveContext } from "./administrator.ts";
@@ -22,7 +22,7 @@ import {
   setAdministratorPassword,
   type UserCopy,
 } from "./new_users.ts";
-import { nameServerAt, sealedParcel } from "./parcels.ts";
+import { nameServerAt, sealedBundle } from "./config_bundles.ts";
 import { type HostPlan, type Plan, planDeployment, type PlanOptions } from "./plan.ts";
 import { absenceWarnings, planLines } from "./plan_text.ts";
 import { Repairs } from "./repairs.ts";
@@ -156,7 +156,7 @@ export class Deployment {
         // Only a broker that has restarted has registered with the new name servers.
         if (this.options.acceptsLoss && hasFailover(site.description)) await this.#recoverAfterLoss(rollout);
         if (resetsAccounts) await deleteFormerInnerUsers(running);
-        await running.withRetries(() => this.#leaveParcels(cluster, revision));
+        await running.withRetries(() => this.#leaveBundles(cluster, revision));
         if (site.description.backup !== undefined) await this.#backUpNewSets(rollout);
       },
     );
@@ -242,17 +242,17 @@ export class Deployment {
     }
   }
 
-  /** Call once the other hosts serve with the same change. Also deletes the parcels that no host needs. */
-  async #leaveParcels(cluster: Cluster, revision: number): Promise<void> {
+  /** Call once the other hosts serve with the same change. Also deletes the bundles that no host needs. */
+  async #leaveBundles(cluster: Cluster, revision: number): Promise<void> {
     const { site, absent } = this.plan;
     const { nameServers, ports } = site.description;
     for (const present of nameServers.filter((host) => !absent.includes(host))) {
       const nameServer = nameServerAt(cluster, addressAt(site, present, ports.nameServer));
-      for (const host of (await nameServer.listKv(PARCELS_NAMESPACE))?.keys() ?? []) {
-        if (!absent.includes(host)) await nameServer.deleteKv(PARCELS_NAMESPACE, host);
+      for (const host of (await nameServer.listKv(CONFIG_BUNDLES_NAMESPACE))?.keys() ?? []) {
+        if (!absent.includes(host)) await nameServer.deleteKv(CONFIG_BUNDLES_NAMESPACE, host);
       }
       for (const host of absent) {
-        await nameServer.putKv(PARCELS_NAMESPACE, host, sealedParcel(this.generated, host, revision));
+        await nameServer.putKv(CONFIG_BUNDLES_NAMESPACE, host, sealedBundle(this.generated, host, revision));
       }
     }
   }
@@ -326,11 +326,11 @@ export class Deployment {
     const repairs = new Repairs(servers, unproven, Math.min(MAX_GRACE_MS, this.fleet.waitMs / 3));
     const rejoined = [...rejoins];
     return async () => {
-      const ailments = await running.ailments();
-      const lasting = repairs.lasting(ailments, performance.now());
+      const problems = await running.problems();
+      const lasting = repairs.lasting(problems, performance.now());
       const outdated = lasting.filter((server) => this.#pending.includes(server));
       const members = servers.filter(({ kind }) => kind === "etcd");
-      const sound = members.filter((member) => !isAmong(ailments.map(({ server }) => server), member));
+      const sound = members.filter((member) => !isAmong(problems.map(({ server }) => server), member));
       // A member that has once started on an empty disk has data, but can't run with it.
       const broken = lasting.find((one) => members.includes(one) && !rejoined.includes(one));
       if (outdated.length > 0) await this.#start(outdated.filter(({ kind }) => kind === outdated[0].kind));

@@ -9,16 +9,16 @@ import { printable } from "../base/text/printable.ts";
 import type { Replica, ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import type { Surroundings } from "../cli/command/command.ts";
 import {
-  type Ailment,
-  ailmentsOf,
   controllersOf,
   isAt,
   masterHostOf,
+  problemsOf,
   type Scope,
+  type ServerProblem,
   WHOLE_CLUSTER,
-} from "./ailments.ts";
+} from "./server_problems.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
-import { nameServerAt } from "./parcels.ts";
+import { nameServerAt } from "./config_bundles.ts";
 import { titleOf } from "./servers.ts";
 import { addressAt, type Site } from "./site.ts";
 
@@ -55,14 +55,14 @@ export class RunningCluster {
     readonly scope: Scope = WHOLE_CLUSTER,
   ) {}
 
-  ailments(): Promise<Ailment[]> {
-    return ailmentsOf(this.site, this.cluster, this.scope);
+  problems(): Promise<ServerProblem[]> {
+    return problemsOf(this.site, this.cluster, this.scope);
   }
 
   /** Waits until every server answers, and every slave is in sync. @throws Error that names what is missing */
   untilWhole(onWait?: OnWait): Promise<void> {
     return this.until(async () => {
-      const [first] = await this.ailments();
+      const [first] = await this.problems();
       if (first !== undefined) throw new Error(`${titleOf(first.server)}: ${first.reason}`);
     }, onWait);
   }

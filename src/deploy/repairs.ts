@@ -3,12 +3,12 @@
  * Decides which servers get their new files at once, although the cluster is not whole: those that don't serve
  * anyway. A server that only fails to answer this machine may be serving its clients, so that alone is not enough.
  */
-import type { Ailment } from "./ailments.ts";
+import type { ServerProblem } from "./server_problems.ts";
 import { isAmong, type Server, titleOf } from "./servers.ts";
 
 export class Repairs {
-  /** When each server was first seen ailing, without a break since. */
-  #ailingSinceMs = new Map<string, number>();
+  /** When each server was first seen unhealthy, without a break since. */
+  #unhealthySinceMs = new Map<string, number>();
 
   /**
    * @param servers all that are expected to serve
@@ -22,20 +22,22 @@ export class Repairs {
   ) {}
 
   /** The servers that certainly don't serve, and have had their time. */
-  lasting(ailments: readonly Ailment[], nowMs: number): Server[] {
-    const silent = ailments.filter(({ isSilent }) => isSilent).map(({ server }) => server);
-    const isCertain = ({ server, isSilent }: Ailment) =>
+  lasting(problems: readonly ServerProblem[], nowMs: number): Server[] {
+    const silent = problems.filter(({ isSilent }) => isSilent).map(({ server }) => server);
+    const isCertain = ({ server, isSilent }: ServerProblem) =>
       !isSilent || isAmong(this.unproven, server) ||
       this.servers.some((peer) => peer.name === server.name && !isAmong(silent, peer));
-    const titles = ailments.filter(isCertain).map(({ server }) => titleOf(server));
-    this.#ailingSinceMs = new Map(titles.map((title) => [title, this.#ailingSinceMs.get(title) ?? nowMs]));
+    const titles = problems.filter(isCertain).map(({ server }) => titleOf(server));
+    this.#unhealthySinceMs = new Map(
+      titles.map((title) => [title, this.#unhealthySinceMs.get(title) ?? nowMs]),
+    );
     return this.servers.filter((server) =>
-      nowMs - (this.#ailingSinceMs.get(titleOf(server)) ?? Infinity) >= this.graceMs
+      nowMs - (this.#unhealthySinceMs.get(titleOf(server)) ?? Infinity) >= this.graceMs
     );
   }
 
   /** Gives all servers their time again, because a repair of one may cure the others. */
   beginAnew(): void {
-    this.#ailingSinceMs.clear();
+    this.#unhealthySinceMs.clear();
   }
 }

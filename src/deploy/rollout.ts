@@ -3,7 +3,7 @@
 import { setTimeout } from "node:timers/promises";
 import { messageOf } from "../base/message_of.ts";
 import type { Cluster } from "../admin/cluster.ts";
-import { type Scope, WHOLE_CLUSTER } from "./ailments.ts";
+import { type Scope, WHOLE_CLUSTER } from "./server_problems.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import type { Fleet } from "./fleet.ts";
 import { type OnWait, RunningCluster, showWait } from "./readiness.ts";

@@ -18,7 +18,7 @@ import { consumeStats } from "../requests/offsets.ts";
 import { Budget } from "./budget.ts";
 import { closeTopic, openTopic } from "./definitions.ts";
 import { place, shareCountOf } from "./placement.ts";
-import { Mirror, SetCopy } from "./set_copy.ts";
+import { Mirror, SetMirror } from "./set_mirror.ts";
 import { type PlacedLink, requireWhole, type Site, topicsOf } from "./site.ts";
 import type { Survey } from "./survey.ts";
 
@@ -68,12 +68,12 @@ export async function cutOver(
   if (gone !== undefined) throw new Error(`${gone.link.sourceBroker} of ${from.name} has no master`);
   const topics = [...new Set(links.flatMap(({ link }) => link.topics))];
   const mirror = new Mirror(from, to, topics, new Budget(), report);
-  const copies: SetCopy[] = [];
-  const each = <T>(step: (copy: SetCopy) => Promise<T>) => Promise.all(copies.map(step));
+  const copies: SetMirror[] = [];
+  const each = <T>(step: (copy: SetMirror) => Promise<T>) => Promise.all(copies.map(step));
   try {
     for (const source of masters) {
       for (let share = 0, count = await shareCountOf(source, to); share < count; share++) {
-        copies.push((await SetCopy.start(mirror, await place(mirror, source, share, masters), true))!);
+        copies.push((await SetMirror.start(mirror, await place(mirror, source, share, masters), true))!);
       }
     }
     void stopRequested.then(() => copies.forEach((copy) => copy.close()));
@@ -119,7 +119,7 @@ export async function cutOverWithoutSource(source: string, to: Site): Promise<Cu
 }
 
 /** Makes the topics read-only, and waits for what is under way. */
-async function stopSource(copy: SetCopy, waitMs: number) {
+async function stopSource(copy: SetMirror, waitMs: number) {
   const { source, placement } = copy;
   const stopped = new Set<string>();
   let startMs = performance.now();
@@ -141,7 +141,7 @@ async function stopSource(copy: SetCopy, waitMs: number) {
 }
 
 /** The groups that have messages left, and either consumers or acknowledgements that their offsets don't show yet. */
-async function busyGroupsOf({ source }: SetCopy, { queues, positions }: Survey): Promise<string[]> {
+async function busyGroupsOf({ source }: SetMirror, { queues, positions }: Survey): Promise<string[]> {
   const ends = new Map(
     queues.map(({ topic, queueId, start, end }) => [`${topic} ${queueId}`, start < end ? end : 0]),
   );

@@ -3,7 +3,7 @@
 import { describeError } from "../admin/checks/sentences.ts";
 import { pause } from "./budget.ts";
 import { place, shareCountOf } from "./placement.ts";
-import { type Mirror, ROUND_MS, SetCopy } from "./set_copy.ts";
+import { type Mirror, ROUND_MS, SetMirror } from "./set_mirror.ts";
 
 const RETRY_MS = 1000;
 const NEW_SETS_MS = 5000;
@@ -39,7 +39,7 @@ async function keepCopied(mirror: Mirror, name: string, share: number, signal: A
   const report = (line: string) => mirror.report(`${name}: ${line}`);
   const say = changesTo(report);
   for (; !signal.aborted; await pause(RETRY_MS, signal)) {
-    let copy: SetCopy | undefined;
+    let copy: SetMirror | undefined;
     try {
       const { masters } = await from.masters();
       const source = masters.find((master) => master.name === name);
@@ -48,7 +48,7 @@ async function keepCopied(mirror: Mirror, name: string, share: number, signal: A
       const isCutOver = placement.link === undefined
         ? placement.isOpen
         : placement.link.cutOverMs !== undefined;
-      copy = isCutOver ? undefined : await SetCopy.start(mirror, placement, false);
+      copy = isCutOver ? undefined : await SetMirror.start(mirror, placement, false);
       if (isCutOver || copy?.isCutOver) say(`it is cut over to ${to.name}, so nothing is copied`);
       else if (copy === undefined) say("standing by while another mirror copies it");
       else await follow(copy, signal, say, report);
@@ -61,7 +61,7 @@ async function keepCopied(mirror: Mirror, name: string, share: number, signal: A
 }
 
 async function follow(
-  copy: SetCopy,
+  copy: SetMirror,
   signal: AbortSignal,
   say: (state: string) => void,
   report: (line: string) => void,

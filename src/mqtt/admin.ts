@@ -8,7 +8,7 @@ import type {
   SessionsRequest,
 } from "../protocol/bodies/mqtt_sessions.ts";
 import { mqttGroupOf } from "../protocol/mqtt_groups.ts";
-import type { Sight } from "../protocol/sight.ts";
+import type { Visibility } from "../protocol/visibility.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { VERSION_NAMES } from "./counts.ts";
 import type { Feed } from "./delivery/feed.ts";
@@ -23,7 +23,7 @@ export const COUNT_MS = 1000;
 export async function listSessions(
   state: State,
   { prefix, only, topic, limit }: SessionsRequest,
-  sight: Sight,
+  visibility: Visibility,
 ): Promise<MqttSessionList> {
   const slices = new Slices(state.clock);
   const listed: Session[] = [];
@@ -31,7 +31,8 @@ export async function listSessions(
   await eachSliced(state.clock, state.sessions.table.values(), (session) => {
     const isWanted = session.clientId.startsWith(prefix) && only !== (session.client ? "offline" : "online");
     if (
-      !isWanted || !(sight.showsUser(session.username) || sight.showsGroup(mqttGroupOf(session.clientId)))
+      !isWanted ||
+      !(visibility.showsUser(session.username) || visibility.showsGroup(mqttGroupOf(session.clientId)))
     ) return;
     if ((topic === undefined || subscribesTo(session, topic)) && total++ < limit) {
       listed.push(session);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Answers the broker's questions about groups and messages for sessions and shares; see `protocol/mqtt_groups`. */
 import { eachSliced, Slices } from "../base/loop/slices.ts";
-import { type BrokerGroupStatus, type HeadMessage, STANDSTILL_MS } from "../protocol/bodies/group_status.ts";
-import { type GroupFate, MAX_FATES } from "../protocol/bodies/whereabouts.ts";
+import { type BrokerGroupStatus, type HeadMessage, STALL_MS } from "../protocol/bodies/group_status.ts";
+import { type DeliveryState, MAX_DELIVERY_STATES } from "../protocol/bodies/whereabouts.ts";
 import { Property, PropertyText } from "../protocol/message/properties.ts";
 import { mqttGroupOf, mqttNameOf } from "../protocol/mqtt_groups.ts";
 import { COUNT_MS, countBacklog } from "./admin.ts";
@@ -39,7 +39,7 @@ export async function statusesToReport(state: State): Promise<BrokerGroupStatus[
   const limit = names.size + MAX_LISTED;
   await eachSliced(clock, sessions.table.values(), ({ clientId, client, inFlight }) => {
     const heldMs = clock.monotonicMs() - (inFlight?.values().next().value?.sentMs ?? Infinity);
-    const isStuck = client !== undefined && (heldMs >= STANDSTILL_MS || pauses.has(clientId));
+    const isStuck = client !== undefined && (heldMs >= STALL_MS || pauses.has(clientId));
     if (isStuck && names.size < limit) names.add(clientId);
   });
   const statuses = [];
@@ -117,29 +117,33 @@ async function headOf(
   };
 }
 
-/** The fate of a message for each matching session and share. One more than can be listed means "and others". */
-export async function fatesOf(state: State, physicalOffset: number): Promise<GroupFate[]> {
+/** The outcome of a message for each matching session and share. One more than can be listed means "and others". */
+export async function deliveryStatesOf(state: State, physicalOffset: number): Promise<DeliveryState[]> {
   const { store, mapping, filters, sessions, clock, isSystemTopic } = state;
   const record = store.readMessage(physicalOffset);
   if (record === undefined || record.topic.startsWith("%") || isSystemTopic(record.topic)) return [];
   const topics = topicsOf(mapping, record.topic, new PropertyText(record.properties));
   if (!topics.some((topic) => filters.tree.filtersOf(topic).length > 0)) return [];
-  const fates = new Map<string, GroupFate>();
+  const outcomes = new Map<string, DeliveryState>();
   const slices = new Slices(clock);
   for (const session of sessions.table.values()) {
     for (const subscription of session.subscriptions.values()) {
       if (!topics.some((topic) => matchesFilter(subscription.feed.filter.text, topic))) continue;
-      const fate = fateOf(session, subscription, physicalOffset);
+      const outcome = outcomeOf(session, subscription, physicalOffset);
       // Only the member that holds the message knows it.
-      if (!fates.has(fate.group) || fate.state === "held") fates.set(fate.group, fate);
+      if (!outcomes.has(outcome.group) || outcome.state === "held") outcomes.set(outcome.group, outcome);
     }
-    if (fates.size > MAX_FATES) break;
+    if (outcomes.size > MAX_DELIVERY_STATES) break;
     if (slices.isOver) await slices.pause();
   }
-  return [...fates.values()];
+  return [...outcomes.values()];
 }
 
-function fateOf(session: Session, { name, feed, share, options }: Subscription, offset: number): GroupFate {
+function outcomeOf(
+  session: Session,
+  { name, feed, share, options }: Subscription,
+  offset: number,
+): DeliveryState {
   const group = mqttGroupOf(name);
   if (deliveriesOf(session, new Set([feed])).some((delivery) => delivery.offset === offset)) {
     return { group, state: "held", client: session.clientId };

@@ -11,7 +11,7 @@ import type { Operations } from "../broker/operations.ts";
 import { kickRequest, sessionsRequest } from "../protocol/bodies/mqtt_sessions.ts";
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
-import { WHOLE_SIGHT } from "../protocol/sight.ts";
+import { FULL_VISIBILITY } from "../protocol/visibility.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { openProtocolPort } from "../remoting/protocol_port.ts";
 import type { BacklogWatch } from "./backlog_watch.ts";
@@ -82,7 +82,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
   /** A server that no client has used stays unloaded. */
   async function inquire(code: number, { consumerGroup, physicalOffset }: Fields): Promise<object[]> {
     if (loading === undefined && store.maxOffset(STATE_TOPIC, 0) <= 0) return [];
-    const [{ state }, { fatesOf, statusesToReport, statusesOf }] = await Promise.all([
+    const [{ state }, { deliveryStatesOf, statusesToReport, statusesOf }] = await Promise.all([
       load(),
       import("./diagnostics.ts"),
     ]);
@@ -90,7 +90,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     await state.restored;
     return code === RequestCode.GET_GROUP_STATUS
       ? await statusesOf(state, consumerGroup)
-      : await fatesOf(state, Number(physicalOffset));
+      : await deliveryStatesOf(state, Number(physicalOffset));
   }
 
   let watch: BacklogWatch | undefined;
@@ -122,7 +122,11 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     });
   }
 
-  async function administer(code: number, fields: Fields | null, sight = WHOLE_SIGHT): Promise<object> {
+  async function administer(
+    code: number,
+    fields: Fields | null,
+    visibility = FULL_VISIBILITY,
+  ): Promise<object> {
     if (code === RequestCode.SKIP_MESSAGE) return await skipMessage(fields!);
     if (code === RequestCode.GET_GROUP_STATUS || code === RequestCode.LOCATE_MESSAGES) {
       return await inquire(code, fields!);
@@ -130,7 +134,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     const [{ state }, { kick, listSessions }] = await Promise.all([load(), import("./admin.ts")]);
     await state.restored;
     if (code === RequestCode.LIST_MQTT_SESSIONS) {
-      return await listSessions(state, sessionsRequest.decode(fields), sight);
+      return await listSessions(state, sessionsRequest.decode(fields), visibility);
     }
     return { found: await kick(state, kickRequest.decode(fields)) };
   }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The parts of a proxy that a broker's own gRPC port uses to reach other masters. They outlive a role change. */
-import { LentClient } from "../access/lending.ts";
+import { DelegatingClient } from "../access/lending.ts";
 import { sleep } from "../base/loop/clock.ts";
 import type { Operations } from "../broker/operations.ts";
 import { type Backend, brokerBackend } from "../grpc/backend.ts";
 import { type Forwarding, hasOneStream, type ServedBackend } from "../grpc/forwarding.ts";
 import { mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
-import { Catalog } from "./catalog.ts";
+import { ClusterMetadata } from "./cluster_metadata.ts";
 import { type ClusterView, clusterView } from "./cluster_view.ts";
 import { Presence } from "./presence.ts";
 import { Registrations } from "./registrations.ts";
@@ -24,12 +24,12 @@ interface MemberViews {
 
 export class BrokerGateway {
   readonly #dispatch = new Dispatch();
-  readonly #connect: () => LentClient;
-  readonly #client: LentClient;
+  readonly #connect: () => DelegatingClient;
+  readonly #client: DelegatingClient;
   readonly #polls: Upstream["polls"] = new Set();
   /** Only a member of a controlled set has these views. */
   readonly #views: MemberViews | undefined;
-  readonly #catalog: Catalog;
+  readonly #metadata: ClusterMetadata;
   /** Made when the first client needs it, because it has a timer. */
   #presence: Presence | undefined;
   /** The broker's latest opening, whose name servers and address are those of every other. */
@@ -42,9 +42,9 @@ export class BrokerGateway {
     const { innerCredentials: credentials, tls, controllerMode } = operations.settings();
     this.#operations = operations;
     const options = { clock, dispatch: this.#dispatch, tls: tls.client, credentials };
-    this.#connect = () => new LentClient("grpc", () => this.#operations.grpcAccess, options);
+    this.#connect = () => new DelegatingClient("grpc", () => this.#operations.grpcAccess, options);
     this.#client = this.#connect();
-    this.#catalog = this.#catalogOf((topic) => this.#operations.route(topic));
+    this.#metadata = this.#catalogOf((topic) => this.#operations.route(topic));
     this.#views = controllerMode ? this.#openViews() : undefined;
   }
 
@@ -55,7 +55,7 @@ export class BrokerGateway {
     const upstream = {
       client: this.#client,
       polls: this.#polls,
-      catalog: { topics: routes, load: (topic: string) => routes.load(topic) },
+      metadata: { topics: routes, load: (topic: string) => routes.load(topic) },
     };
     // After a restart, an ack can come before anything has loaded the route.
     const mayBeMaster = (topic: string, name: string) =>
@@ -101,14 +101,14 @@ export class BrokerGateway {
     const { brokerName, memory } = this.#operations.settings();
     const client = this.#client;
     const ownMaster = (name: string) => name === brokerName ? this.#master : undefined;
-    const viewOf = (catalog: Catalog) =>
-      clusterView(clock, { client, catalog, polls: this.#polls }, memory.bytesFor.forwardedSends, ownMaster);
+    const viewOf = (metadata: ClusterMetadata) =>
+      clusterView(clock, { client, metadata, polls: this.#polls }, memory.bytesFor.forwardedSends, ownMaster);
     const setCatalog = this.#catalogOf((topic) => this.#awaitSetRoute(topic));
-    return { cluster: viewOf(this.#catalog), set: viewOf(setCatalog) };
+    return { cluster: viewOf(this.#metadata), set: viewOf(setCatalog) };
   }
 
-  #catalogOf(route: Operations["route"]): Catalog {
-    return new Catalog({
+  #catalogOf(route: Operations["route"]): ClusterMetadata {
+    return new ClusterMetadata({
       clock: this.#operations.clock,
       askBroker: (address, request, timeoutMs) => this.#client.request(address, request, timeoutMs),
       route,
@@ -121,7 +121,7 @@ export class BrokerGateway {
       this.#connect,
       (address) => address === this.#operations.address(),
     );
-    const presence = new Presence(this.#operations.clock, registrations, this.#catalog);
+    const presence = new Presence(this.#operations.clock, registrations, this.#metadata);
     this.#dispatch.override(presence.handlers());
     return presence;
   }

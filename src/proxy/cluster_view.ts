@@ -6,7 +6,7 @@ import type { Backend, Queues } from "../grpc/backend.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { refused, ResponseError } from "../protocol/response_error.ts";
 import { readableQueueCount } from "../protocol/topic_rules.ts";
-import type { Catalog } from "./catalog.ts";
+import type { ClusterMetadata } from "./cluster_metadata.ts";
 import { RefusalReports } from "./refusal_reports.ts";
 import { remoteQueues, type Upstream } from "./remote_queues.ts";
 import { type OwnMaster, ProxySender } from "./sender.ts";
@@ -29,22 +29,22 @@ export type ClusterView = Pick<
 /** @param sendsBytes the memory for sends in flight */
 export function clusterView(
   clock: Clock,
-  upstream: Upstream & { readonly catalog: Catalog },
+  upstream: Upstream & { readonly metadata: ClusterMetadata },
   sendsBytes: number,
   ownMaster: OwnMaster = () => undefined,
 ): ClusterView {
-  const { client, catalog } = upstream;
-  const reports = new RefusalReports(client, catalog.topics);
-  const sender = new ProxySender(clock, client, catalog.topics, ownMaster, sendsBytes, reports.add);
-  const group = (name: string) => catalog.group(name);
+  const { client, metadata } = upstream;
+  const reports = new RefusalReports(client, metadata.topics);
+  const sender = new ProxySender(clock, client, metadata.topics, ownMaster, sendsBytes, reports.add);
+  const group = (name: string) => metadata.group(name);
   const queuesOf = (topic: string, brokerName: string): Queues =>
     ownMaster(brokerName)?.queuesOf(topic, brokerName) ?? remoteQueues(upstream, topic, brokerName);
   return {
     local: undefined,
-    topics: { get: (name) => catalog.topics.get(name)?.config },
+    topics: { get: (name) => metadata.topics.get(name)?.config },
     groups: { get: group, find: group },
-    load: (topic, group) => catalog.load(topic, group),
-    routes: catalog.topics,
+    load: (topic, group) => metadata.load(topic, group),
+    routes: metadata.topics,
     forwarder: client,
     subscription: (topic, expression, type) => Subscription.checked(topic, expression, type, clock.nowMs()),
     fastSend: (send, body, _version, call) =>
@@ -55,7 +55,7 @@ export function clusterView(
     onSendRefused: reports.add,
     queuesOf,
     queuesFor(topic, wanted) {
-      const routed = catalog.topics.get(topic);
+      const routed = metadata.topics.get(topic);
       if (routed === undefined) {
         throw new ResponseError(ResponseCode.TOPIC_NOT_EXIST, `the topic ${topic} does not exist`);
       }

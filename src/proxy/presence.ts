@@ -18,7 +18,7 @@ import { SystemTopic } from "../protocol/topic_name.ts";
 import type { OutgoingRequest, Response } from "../remoting/command.ts";
 import type { Connection } from "../remoting/connection.ts";
 import type { Handler, Request } from "../remoting/request.ts";
-import type { Catalog } from "./catalog.ts";
+import type { ClusterMetadata } from "./cluster_metadata.ts";
 import { Groups, type Registrations } from "./registrations.ts";
 
 const HEARTBEAT_MS = 5000;
@@ -37,16 +37,16 @@ interface Client extends Identity, Pick<Heartbeat, "producerGroups" | "consumers
 export class Presence {
   readonly #clock: Clock;
   readonly #registrations: Registrations;
-  readonly #catalog: Catalog;
+  readonly #metadata: ClusterMetadata;
   readonly #clients = new Map<Connection, Client>();
   #timer: Timer | undefined;
   #isChanged = false;
   #isStopped = false;
 
-  constructor(clock: Clock, registrations: Registrations, catalog: Catalog) {
+  constructor(clock: Clock, registrations: Registrations, metadata: ClusterMetadata) {
     this.#clock = clock;
     this.#registrations = registrations;
-    this.#catalog = catalog;
+    this.#metadata = metadata;
     this.#schedule(HEARTBEAT_MS);
   }
 
@@ -146,12 +146,12 @@ export class Presence {
     const byBroker = new Map<string, Groups>();
     const groupsAt = (topic: string, group?: string) => {
       // Also keeps the groups of idle clients up to date.
-      const isKnown = this.#catalog.topics.get(topic) !== undefined;
-      this.#catalog.load(topic, group)?.then(
-        () => !isKnown && this.#catalog.topics.get(topic) && this.#onChange(),
+      const isKnown = this.#metadata.topics.get(topic) !== undefined;
+      this.#metadata.load(topic, group)?.then(
+        () => !isKnown && this.#metadata.topics.get(topic) && this.#onChange(),
         () => {},
       );
-      return (this.#catalog.topics.get(topic)?.masters ?? []).map(({ address }) =>
+      return (this.#metadata.topics.get(topic)?.masters ?? []).map(({ address }) =>
         byBroker.get(address) ?? byBroker.set(address, new Groups()).get(address)!
       );
     };
@@ -179,7 +179,7 @@ export class Presence {
 
   /** The client ids of each broadcasting group. Brokers would forget a member that is connected and does not pop. */
   #broadcastReceivers(): Map<string, string[]> {
-    const groups = this.consumerGroups().filter(({ name }) => broadcasts(this.#catalog.group(name)));
+    const groups = this.consumerGroups().filter(({ name }) => broadcasts(this.#metadata.group(name)));
     return new Map(groups.map(({ name, members }) => [name, members.map(({ clientId }) => clientId)]));
   }
 }

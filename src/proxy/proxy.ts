@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq proxy`: serves gRPC and remoting clients at one address, and forwards their calls to the cluster's brokers. */
 import { AccessControl } from "../access/control.ts";
-import { LentClient } from "../access/lending.ts";
+import { DelegatingClient } from "../access/lending.ts";
 import { applyBudget } from "../base/memory/apply_budget.ts";
 import { systemClock as clock } from "../base/loop/system_clock.ts";
 import { AcceptCounts } from "../base/tls/accept_counts.ts";
@@ -14,7 +14,7 @@ import { RemotingClient } from "../remoting/client.ts";
 import { Dispatch } from "../remoting/dispatch.ts";
 import { hostAddress } from "../remoting/host_address.ts";
 import { openProxyAccess } from "./access.ts";
-import { Catalog } from "./catalog.ts";
+import { ClusterMetadata } from "./cluster_metadata.ts";
 import { clusterView } from "./cluster_view.ts";
 import { connectedHandlers } from "./connected_requests.ts";
 import { Presence } from "./presence.ts";
@@ -54,18 +54,18 @@ export async function startProxy(settings: ProxySettings, port: number | undefin
     ownClient,
     nameServers,
   );
-  const connect = () => new LentClient("grpc", () => access, asProxy);
+  const connect = () => new DelegatingClient("grpc", () => access, asProxy);
   const client = connect();
-  const catalog = new Catalog({
+  const metadata = new ClusterMetadata({
     clock,
     route: (topic) => nameServers.ask((nameServer) => nameServer.topicRoute(topic)),
     askBroker: (address, request, timeoutMs) => client.request(address, request, timeoutMs),
   });
   const polls: Upstream["polls"] = new Set();
-  const presence = new Presence(clock, new Registrations(connect), catalog);
+  const presence = new Presence(clock, new Registrations(connect), metadata);
   dispatch.override(presence.handlers());
   const backend: Backend = {
-    ...clusterView(clock, { client, catalog, polls }, settings.memory.totalBytes * SENDS_SHARE),
+    ...clusterView(clock, { client, metadata, polls }, settings.memory.totalBytes * SENDS_SHARE),
     settings: () => settings,
     clock,
     access,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps a proxy registered in groups at brokers, within the limits that brokers set for one client. */
-import type { LentClient } from "../access/lending.ts";
+import type { DelegatingClient } from "../access/lending.ts";
 import { getLogger } from "@logtape/logtape";
 import { newProxyId } from "../requests/heartbeats.ts";
 import { type ConsumerData, encodeHeartbeat } from "../protocol/bodies/heartbeat.ts";
@@ -31,15 +31,15 @@ export class Groups {
 
 export class Registrations {
   readonly #clientId = newProxyId();
-  readonly #connect: () => LentClient;
-  readonly #clients: LentClient[] = [];
+  readonly #connect: () => DelegatingClient;
+  readonly #clients: DelegatingClient[] = [];
   /** By the broker's address: the groups that each of `#clients` has registered. */
   readonly #told = new Map<string, Groups[]>();
   /** The last rejection, so that it is logged once. */
   #problem: string | undefined;
 
   /** @param isExempt whether a broker is not to be told */
-  constructor(connect: () => LentClient, readonly isExempt = (_address: string) => false) {
+  constructor(connect: () => DelegatingClient, readonly isExempt = (_address: string) => false) {
     this.#connect = connect;
   }
 
@@ -70,7 +70,7 @@ export class Registrations {
     for (const client of this.#clients) client.close();
   }
 
-  async #send(client: LentClient, address: string, request: OutgoingRequest): Promise<void> {
+  async #send(client: DelegatingClient, address: string, request: OutgoingRequest): Promise<void> {
     const response = await client.request(address, request, TIMEOUT_MS).catch(() => undefined);
     if (response === undefined || response.code === ResponseCode.SUCCESS) return;
     const problem = response.remark ?? `code ${response.code}`;

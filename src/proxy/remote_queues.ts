@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Forwards the requests of consumers to one master of a topic. */
-import type { LentClient } from "../access/lending.ts";
+import type { DelegatingClient } from "../access/lending.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { Call, Operation } from "../broker/call.ts";
 import type { PopResult } from "../broker/operations.ts";
@@ -26,7 +26,7 @@ import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { refused } from "../protocol/response_error.ts";
 import type { Command } from "../remoting/command.ts";
-import type { Catalog } from "./catalog.ts";
+import type { ClusterMetadata } from "./cluster_metadata.ts";
 
 const TIMEOUT_MS = 5000;
 /** Apache 5 answers an empty pop without a long poll with PULL_NOT_FOUND. */
@@ -37,8 +37,8 @@ const EMPTY_CODES: readonly number[] = [
 ];
 
 export interface Upstream {
-  readonly client: LentClient;
-  readonly catalog: Pick<Catalog, "load" | "topics">;
+  readonly client: DelegatingClient;
+  readonly metadata: Pick<ClusterMetadata, "load" | "topics">;
   /** Pops that brokers still hold. */
   readonly polls: Set<Call<PopResult>>;
 }
@@ -68,16 +68,16 @@ function forwarded<I, R>(serve: (input: I) => Promise<R>): Operation<I, R> {
 }
 
 export function remoteQueues(
-  { client, catalog, polls }: Upstream,
+  { client, metadata, polls }: Upstream,
   topic: string,
   brokerName: string,
 ): Queues {
   async function request(code: number, fields: Fields, timeoutMs = TIMEOUT_MS): Promise<Command> {
-    await catalog.load(topic);
-    const master = catalog.topics.get(topic)?.masters.find((one) => one.brokerName === brokerName);
+    await metadata.load(topic);
+    const master = metadata.topics.get(topic)?.masters.find((one) => one.brokerName === brokerName);
     if (master === undefined) throw refused(`the topic ${topic} has no master on that broker`);
     return await client.request(master.address, { code, fields }, timeoutMs).catch((error) => {
-      catalog.topics.markStale(topic);
+      metadata.topics.markStale(topic);
       throw refused(`${brokerName}: ${messageOf(error)}`);
     });
   }

@@ -3,7 +3,7 @@
  * Chooses the broker of each message and forwards it. Clients repeat a failed send at once, and so use up their
  * attempts within a failover. A send that finds no master therefore waits for one.
  */
-import type { LentClient } from "../access/lending.ts";
+import type { DelegatingClient } from "../access/lending.ts";
 import { QuotaExceeded } from "../access/quotas/allowance.ts";
 import { type Clock, sleep } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
@@ -43,7 +43,7 @@ type Origin = SendCall["connection"];
 
 export class ProxySender {
   readonly #clock: Clock;
-  readonly #client: LentClient;
+  readonly #client: DelegatingClient;
   readonly #topics: TopicRoutes;
   readonly #ownMaster: OwnMaster;
   /** Called for the sends that fail without a broker's answer. */
@@ -58,7 +58,7 @@ export class ProxySender {
 
   constructor(
     clock: Clock,
-    client: LentClient,
+    client: DelegatingClient,
     topics: TopicRoutes,
     ownMaster: OwnMaster,
     shareBytes: number,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { QUOTA_USER_FIELD } from "../protocol/bodies/quotas.ts";
 import type { Fields } from "../protocol/header.ts";
-import { type Sight, WHOLE_SIGHT } from "../protocol/sight.ts";
+import { FULL_VISIBILITY, type Visibility } from "../protocol/visibility.ts";
 import { type Command, FLAG_ONEWAY, type Response } from "./command.ts";
 import type { Connection } from "./connection.ts";
 import type { SlowRequests } from "./slow_requests.ts";
@@ -28,7 +28,7 @@ export class Request {
   /** Set by access control, unless it believes the request's own `QUOTA_USER_FIELD`. */
   signer: { readonly user: string | undefined } | undefined;
   /** What a listing may show. Set by access control. */
-  sight: Sight = WHOLE_SIGHT;
+  visibility: Visibility = FULL_VISIBILITY;
   #answered = false;
   #onAnswered: ((request: Request) => void) | undefined;
   #observer: RequestObserver | undefined;

@@ -5,7 +5,7 @@ import { CATALOG_SET_FIELD } from "../protocol/bodies/catalog.ts";
 import { decodeHaRuntimeInfo, type HaRuntimeInfo } from "../protocol/bodies/ha_runtime_info.ts";
 import { decodeKvTable } from "../protocol/bodies/kv_table.ts";
 import { RequestCode } from "../protocol/request_code.ts";
-import { ACCEPTS_PARTIAL, isPartial } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL, isPartial } from "../protocol/visibility.ts";
 import { type AdminPeer, ask } from "./ask.ts";
 import { parseSettings } from "./settings_text.ts";
 

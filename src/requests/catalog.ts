@@ -11,7 +11,7 @@ import { asArray, asInteger } from "../protocol/bodies/json_fields.ts";
 import { topicRequest } from "../protocol/headers/admin_topic.ts";
 import { encodeJson, parseJsonObject } from "../protocol/java_json.ts";
 import { RequestCode } from "../protocol/request_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { type AdminPeer, ask, tryJson } from "./ask.ts";
 
 /** Adopting and comparing may fetch whole tables. */

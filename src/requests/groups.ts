@@ -18,7 +18,7 @@ import { deleteGroupRequest } from "../protocol/headers/admin_group.ts";
 import { boundTopicOf } from "../protocol/lite.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { type AdminPeer, ask, askFor } from "./ask.ts";
 import { pagedTables } from "./large_tables.ts";
 

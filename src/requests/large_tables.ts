@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads a broker's tables with one request if they fit a frame, and in parts otherwise. */
 import { inParallel } from "../base/loop/in_parallel.ts";
-import { ACCEPTS_PARTIAL, isPartial } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL, isPartial } from "../protocol/visibility.ts";
 import { MasterApi } from "./master_api.ts";
 import { messageOf } from "../base/message_of.ts";
 import type { AdminPeer } from "./ask.ts";

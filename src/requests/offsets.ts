@@ -32,7 +32,7 @@ import {
 } from "../protocol/headers/offset.ts";
 import { groupRequest } from "../protocol/headers/admin_group.ts";
 import { RequestCode } from "../protocol/request_code.ts";
-import { ACCEPTS_PARTIAL } from "../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
 import { type AdminPeer, ask, tryJson } from "./ask.ts";
 import { groupConfigs } from "./groups.ts";
 import { wholeOrInParts } from "./large_tables.ts";

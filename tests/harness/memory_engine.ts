@@ -3,7 +3,7 @@ import type { Clock, Timer } from "../../src/base/loop/clock.ts";
 import { ABSENT, type Engine, type Entry } from "../../src/controller/engine.ts";
 
 /** What happens to one call. By default it takes effect and is answered at once. */
-export interface Fate {
+export interface Outcome {
   /** Until the call takes effect; Infinity loses it. */
   readonly requestMs?: number;
   /** From then until its answer; Infinity loses the answer. */
@@ -26,9 +26,9 @@ export class MemoryEngine {
     this.#clock = clock;
   }
 
-  /** A client for one controller. `fate` is asked for every call. */
-  connect(fate: (operation: keyof Engine) => Fate = () => ({})): Engine {
-    const call = <T>(operation: keyof Engine, effect: () => T) => this.#call(fate(operation), effect);
+  /** A client for one controller. `outcome` is asked for every call. */
+  connect(outcome: (operation: keyof Engine) => Outcome = () => ({})): Engine {
+    const call = <T>(operation: keyof Engine, effect: () => T) => this.#call(outcome(operation), effect);
     return {
       read: (keys) =>
         call(
@@ -100,7 +100,7 @@ export class MemoryEngine {
     for (const { key, lease } of [...this.#entries.values()]) if (lease === id) this.#entries.delete(key);
   }
 
-  #call<T>({ requestMs = 0, answerMs = 0 }: Fate, effect: () => T): Promise<T> {
+  #call<T>({ requestMs = 0, answerMs = 0 }: Outcome, effect: () => T): Promise<T> {
     const later = (ms: number, step: () => void) => {
       if (ms === 0) step();
       else if (ms < Infinity) this.#clock.after(ms, step);

@@ -94,12 +94,12 @@ interopTest("users and rules that mqadmin writes to the brokers reach the name s
   const { namesrv, b, mqadmin, change } = await world.get();
   await change("createUser -c Shared -u service -p password-of-service");
   await change("createAcl -c Shared -s User:service -r Topic:Orders -a Pub -d Allow");
-  await change(`updateAcl -b ${b} -s User:service -r Topic:Parcels -a Sub -d Allow`);
+  await change(`updateAcl -b ${b} -s User:service -r Topic:Bundles -a Sub -d Allow`);
   await change("updateUser -c Shared -u service -s disable");
   assert.match(await mqadmin(`getUser -b ${namesrv} -u service`), /service .*disable/);
   assert.match(
     await mqadmin(`getAcl -b ${namesrv} -s User:service`),
-    /Topic:Orders[^]*Topic:Parcels|Topic:Parcels[^]*Topic:Orders/,
+    /Topic:Orders[^]*Topic:Bundles|Topic:Bundles[^]*Topic:Orders/,
   );
   await change("deleteAcl -c Shared -s User:service");
   await change("deleteUser -c Shared -u service");

@@ -106,11 +106,11 @@ interopTest(
           ...topic === "fifo" ? ["--property", "__SHARDINGKEY=one"] : [],
         ))
           .messageId;
-      const fateOf = async (id: string, group: string) =>
-        (await rmq.json("message", "get", id)).whereabouts.groups.find((fate) => fate.group === group);
+      const outcomeOf = async (id: string, group: string) =>
+        (await rmq.json("message", "get", id)).whereabouts.groups.find((outcome) => outcome.group === group);
       const reaches = async (id: string, group: string, ...states: string[]) => {
         let state = "";
-        await eventually(async () => states.includes(state = (await fateOf(id, group))?.state))
+        await eventually(async () => states.includes(state = (await outcomeOf(id, group))?.state))
           .catch(() => assert.fail(`for ${group}, the message is ${state} and not ${states}`));
         return state;
       };
@@ -163,7 +163,7 @@ interopTest(
         assert.deepEqual([message.messageId, message.broker], [heads.get(group), "broker-b"]);
         assert.match(await rmq.ok("group", "show", group), new RegExp(`^Consumes +${consumes}$`, "m"));
         assert.deepEqual(await countsOf(group), [0, 2, 0, 0], group);
-        const { state, client } = await fateOf(message.messageId, group);
+        const { state, client } = await outcomeOf(message.messageId, group);
         assert.deepEqual([state, client], ["held", message.client]);
         assert.ok(clients.some((one) => one.protocol === protocol), protocol);
       }
@@ -186,7 +186,7 @@ interopTest(
           );
         }
         assert.equal(
-          (await fateOf(heads.get(group)!, group)).state,
+          (await outcomeOf(heads.get(group)!, group)).state,
           protocol === "mqtt" ? "skipped" : "dead",
         );
       }

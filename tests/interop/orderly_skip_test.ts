@@ -28,7 +28,7 @@ for (const version of VERSIONS) {
     assert.deepEqual([code, message.messageId], ["blocked", id]);
     await rmq.ok("group", "skip", "billing", "orders", "0", "0", "--dead-letter", "-y");
     await held.printed("DRAINED");
-    assert.deepEqual(await world.fates(id), { billing: "dead" });
+    assert.deepEqual(await world.outcomes(id), { billing: "dead" });
     await rmq.ok("dlq", "resend", "billing", "--all", "-y");
     await held.printed("RESENT");
     await world.reaches("billing", [0, 0, 0, 0]);

@@ -85,6 +85,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "access",
     "config",
     "controller/etcd/gateway.ts",
+    "store/checkpoint/store_contents.ts",
     "requests",
     "remoting",
     "protocol",

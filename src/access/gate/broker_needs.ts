@@ -45,7 +45,7 @@ import {
   needsTable,
   userNeeds,
 } from "./needs.ts";
-import { listing, narrowing } from "./sight.ts";
+import { listing, narrowing } from "./visibility.ts";
 
 /**
  * Reads the message at an offset of the commit log. A record that no queue points to may be an imitation inside

@@ -6,7 +6,7 @@ import { dlqTopicOf, normalTopicOf } from "../../protocol/message/retry_topic.ts
 import { ANY_TOPIC, onGroup, onTopic } from "../access.ts";
 import { type ConsumesTopic, onMessage, onMessagesOf } from "../copies.ts";
 import type { NeedsByName } from "./needs.ts";
-import { listing } from "./sight.ts";
+import { listing } from "./visibility.ts";
 
 export function diagnosticsNeeds(cluster: string, consumes: ConsumesTopic): NeedsByName {
   const list = listing(cluster);

@@ -7,7 +7,7 @@ import { QUOTA_USER_FIELD } from "../../protocol/bodies/quotas.ts";
 import type { Action } from "../../protocol/bodies/users.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
-import { PARTIAL_FIELD } from "../../protocol/sight.ts";
+import { PARTIAL_FIELD } from "../../protocol/visibility.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Connection } from "../../remoting/connection.ts";
 import { errorResponse, type Guard } from "../../remoting/dispatch.ts";
@@ -20,7 +20,7 @@ import type { AccessControl } from "../control.ts";
 import { type ConsumesTopic, onRecords } from "../copies.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { NeedsTable } from "./needs.ts";
-import { sightOf } from "./sight.ts";
+import { visibilityOf } from "./visibility.ts";
 import { SignedPulls } from "./signed_pulls.ts";
 import { SignedSends } from "./signed_sends.ts";
 
@@ -117,8 +117,8 @@ export class Gate implements Guard {
   }
 
   #narrow(request: Request, caller: Admitted, needs: readonly Need[]): void {
-    request.sight = sightOf(this.#control, caller, needs);
-    if (request.sight.isWhole) return;
+    request.visibility = visibilityOf(this.#control, caller, needs);
+    if (request.visibility.isWhole) return;
     request.reviewResponse((response) => ({
       ...response,
       fields: { ...response.fields, [PARTIAL_FIELD]: "true" },

@@ -2,10 +2,10 @@
 /** Tables of the rights that remoting requests need. A code without an entry needs a super user. */
 import { subjectOf } from "../../protocol/bodies/users.ts";
 import type { Fields } from "../../protocol/header.ts";
-import { PARCELS_NAMESPACE } from "../../protocol/headers/name_server.ts";
+import { CONFIG_BUNDLES_NAMESPACE } from "../../protocol/headers/name_server.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ALWAYS_SUPER_USER, type Need, onCluster, onTopic, OWN_ENTRY, SUPER_USER } from "../access.ts";
-import { listing, narrowing } from "./sight.ts";
+import { listing, narrowing } from "./visibility.ts";
 
 /** An empty result admits every authenticated user. @throws MalformedError */
 export type NeedsOf = (fields: Partial<Fields>, body: Uint8Array | null) => readonly Need[];
@@ -42,8 +42,9 @@ export function userNeeds(cluster: string): NeedsByName {
   };
 }
 
-function exceptParcels(needsOf: NeedsOf): NeedsOf {
-  return (fields, body) => fields.namespace === PARCELS_NAMESPACE ? [SUPER_USER] : needsOf(fields, body);
+function exceptConfigBundles(needsOf: NeedsOf): NeedsOf {
+  return (fields, body) =>
+    fields.namespace === CONFIG_BUNDLES_NAMESPACE ? [SUPER_USER] : needsOf(fields, body);
 }
 
 /** A name server serves all clusters, so its rules name `Cluster:*`. */
@@ -62,15 +63,15 @@ export function nameServerNeeds(): NeedsTable {
     GET_UNIT_TOPIC_LIST: list,
     GET_HAS_UNIT_SUB_TOPIC_LIST: list,
     GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: list,
-    GET_KV_CONFIG: exceptParcels(anyUser),
-    GET_KVLIST_BY_NAMESPACE: exceptParcels(anyUser),
+    GET_KV_CONFIG: exceptConfigBundles(anyUser),
+    GET_KVLIST_BY_NAMESPACE: exceptConfigBundles(anyUser),
     REGISTER_BROKER: broker,
     UNREGISTER_BROKER: broker,
     BROKER_HEARTBEAT: broker,
     QUERY_DATA_VERSION: broker,
     FORGET_BROKER: update,
-    PUT_KV_CONFIG: exceptParcels(update),
-    DELETE_KV_CONFIG: exceptParcels(update),
+    PUT_KV_CONFIG: exceptConfigBundles(update),
+    DELETE_KV_CONFIG: exceptConfigBundles(update),
     WIPE_WRITE_PERM_OF_BROKER: update,
     ADD_WRITE_PERM_OF_BROKER: update,
     REGISTER_TOPIC_IN_NAMESRV: ({ topic = "" }) => [onTopic(topic, "Create")],

@@ -4,7 +4,7 @@ import { inParallel } from "../../base/loop/in_parallel.ts";
 import { type BrokerHealth, decodeBrokerHealth } from "../../protocol/bodies/broker_health.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/visibility.ts";
 import { successful } from "../../requests/answer.ts";
 import { answerTo } from "../../requests/ask.ts";
 import { shownRuntimeInfo } from "../../requests/brokers.ts";

@@ -115,29 +115,29 @@ function holdupAt(status: GroupStatus, message: Head, nowMs: number): Holdup {
   const suspicion = suspicionOf(message, nowMs);
   const [time, timeZh] = durationTexts(nowMs - sinceMs);
   const [place, placeZh] = placeOf(message);
-  const [fate, fateZh] = state === "retrying" ? failureOf(message) : holdingOf(message, nowMs);
+  const [outcome, outcomeZh] = state === "retrying" ? failureOf(message) : holdingOf(message, nowMs);
   const [held, heldZh] = messages(status.unacknowledged);
   const holdup = (code: HoldupCode, ...sentence: Texts): Holdup => ({ code, sentence, sinceMs, message });
   if (status.isAtLimit) {
     return holdup(
       "at-limit",
-      `It gets no new messages until it acknowledges some of its ${held}; ${place} ${fate}.`,
-      `${heldZh}未确认，已达上限，不再投递新消息；${placeZh}${fateZh}。`,
+      `It gets no new messages until it acknowledges some of its ${held}; ${place} ${outcome}.`,
+      `${heldZh}未确认，已达上限，不再投递新消息；${placeZh}${outcomeZh}。`,
     );
   }
   if (isOrdered && suspicion >= Suspicion.HELD_LONG) {
     const [later, laterZh] = messages(laterCount);
     return holdup(
       "blocked",
-      `It consumes in order, and ${place} ${fate}, with ${later} after it in that queue.`,
-      `顺序消费被阻塞：${placeZh}${fateZh}，该队列其后还有 ${laterZh}。`,
+      `It consumes in order, and ${place} ${outcome}, with ${later} after it in that queue.`,
+      `顺序消费被阻塞：${placeZh}${outcomeZh}，该队列其后还有 ${laterZh}。`,
     );
   }
   if (suspicion === Suspicion.HELD_LONG) {
     return holdup(
       "unacknowledged",
-      `It has not acknowledged ${held}; ${place} ${fate}.`,
-      `${heldZh}未确认；${placeZh}${fateZh}。`,
+      `It has not acknowledged ${held}; ${place} ${outcome}.`,
+      `${heldZh}未确认；${placeZh}${outcomeZh}。`,
     );
   }
   if (suspicion === Suspicion.NOT_FETCHED && message.member !== undefined) {
@@ -158,8 +158,8 @@ function holdupAt(status: GroupStatus, message: Head, nowMs: number): Holdup {
   if (suspicion === Suspicion.FAILS) {
     return holdup(
       "retrying",
-      `Messages fail and are retried; ${place} ${fate}.`,
-      `消息消费失败，正在重试；${placeZh}${fateZh}。`,
+      `Messages fail and are retried; ${place} ${outcome}.`,
+      `消息消费失败，正在重试；${placeZh}${outcomeZh}。`,
     );
   }
   return status.retrying > 0 ? retrying(status) : MOVING;

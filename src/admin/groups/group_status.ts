@@ -14,7 +14,7 @@ import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { HeaderOf } from "../../protocol/header.ts";
 import { dlqTopicOf, isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
-import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/visibility.ts";
 import { tryJson } from "../../requests/ask.ts";
 import type { Broker, BrokerChoice, Cluster } from "../cluster.ts";
 import { type Lag, lagOf, noSuchGroup } from "./group_facts.ts";

@@ -2,7 +2,7 @@
 /** Finds messages without knowing their topic, also those that still wait, and tells what has become of them. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import {
-  type GroupFate,
+  type DeliveryState,
   type LocateRequest,
   locateRequest,
   waitingRequest,
@@ -114,12 +114,12 @@ export async function locatedOf(
 
 async function withJmsHolders(brokers: readonly Broker[], located: Located): Promise<Located> {
   const { whereabouts } = located;
-  const groups = await inParallel(whereabouts.groups, async (fate) => {
-    if (fate.state !== "held") return fate;
-    const { topic, queueId, queueOffset: offset } = fate.place ?? whereabouts.place;
-    const place = { broker: fate.broker ?? located.broker, topic, queueId, offset };
-    const [client] = await jmsHolders(brokers, fate.group, [place]);
-    return client === undefined ? fate : { ...fate, client };
+  const groups = await inParallel(whereabouts.groups, async (outcome) => {
+    if (outcome.state !== "held") return outcome;
+    const { topic, queueId, queueOffset: offset } = outcome.place ?? whereabouts.place;
+    const place = { broker: outcome.broker ?? located.broker, topic, queueId, offset };
+    const [client] = await jmsHolders(brokers, outcome.group, [place]);
+    return client === undefined ? outcome : { ...outcome, client };
   });
   return { ...located, whereabouts: { ...whereabouts, groups } };
 }
@@ -173,13 +173,13 @@ function merged(all: readonly Located[]): Located[] {
     original.state === "stored" &&
     copy.messageId !== undefined && copy.messageId === original.messageId;
   return all.filter((one) => !all.some((other) => isCopyOf(one, other))).map((one) => {
-    const fates = new Map(one.whereabouts.groups.map((fate) => [fate.group, fate]));
+    const outcomes = new Map(one.whereabouts.groups.map((outcome) => [outcome.group, outcome]));
     for (const { broker, whereabouts } of all.filter((other) => isCopyOf(other, one))) {
-      const [fate] = whereabouts.groups;
-      const isLater = fate.place!.storedMs >= (fates.get(fate.group)?.place?.storedMs ?? 0);
-      if (isLater) fates.set(fate.group, { ...fate, broker });
+      const [outcome] = whereabouts.groups;
+      const isLater = outcome.place!.storedMs >= (outcomes.get(outcome.group)?.place?.storedMs ?? 0);
+      if (isLater) outcomes.set(outcome.group, { ...outcome, broker });
     }
-    return { ...one, whereabouts: { ...one.whereabouts, groups: [...fates.values()] } };
+    return { ...one, whereabouts: { ...one.whereabouts, groups: [...outcomes.values()] } };
   });
 }
 
@@ -206,7 +206,7 @@ async function searchTopics(broker: Broker, request: LocateRequest): Promise<Loc
 /** What consumer offsets alone tell. Reading them needs more rights than reading the message, so it may fail. */
 async function byOffsets(broker: Broker, message: ReceivedMessage): Promise<Whereabouts> {
   const { topic, queueId, queueOffset, physicalOffset, storeTimestampMs: storedMs, messageId } = message;
-  const fateOf = async (group: string): Promise<GroupFate[]> => {
+  const outcomeOf = async (group: string): Promise<DeliveryState[]> => {
     const { offsetTable } = await consumeStats(broker, group, topic);
     const position = offsetTable.find(([queue]) => queue.topic === topic && queue.queueId === queueId)?.[1];
     if (position === undefined) return [];
@@ -224,6 +224,6 @@ async function byOffsets(broker: Broker, message: ReceivedMessage): Promise<Wher
     topic,
     state: "stored",
     place: { topic, queueId, queueOffset, physicalOffset, storedMs },
-    groups: (await inParallel(groups, (group) => fateOf(group).catch(() => []))).flat(),
+    groups: (await inParallel(groups, (group) => outcomeOf(group).catch(() => []))).flat(),
   };
 }

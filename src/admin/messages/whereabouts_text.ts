@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Says where a message is, and what has become of it for a group, in English and Chinese. */
 import { printable } from "../../base/text/printable.ts";
-import type { FateState, GroupFate, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
+import type { DeliveryState, DeliveryStatus, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
 import { durationTexts } from "../duration_texts.ts";
 import type { Texts } from "../checks/findings.ts";
 import { holderTexts } from "../groups/holder_texts.ts";
@@ -68,7 +68,7 @@ function expiryTexts(expiresMs: number | undefined, timeText: TimeText): Texts {
   ];
 }
 
-export const FATE_NAMES: Readonly<Record<FateState, Texts>> = {
+export const STATUS_NAMES: Readonly<Record<DeliveryStatus, Texts>> = {
   waiting: ["waiting", "等待消费"],
   filtered: ["filtered out", "已过滤"],
   held: ["held", "处理中"],
@@ -84,18 +84,18 @@ export const FATE_NAMES: Readonly<Record<FateState, Texts>> = {
 };
 
 /** What there is to say besides the state's name; may be empty. */
-export function fateDetailTexts(fate: GroupFate, timeText: TimeText): Texts {
-  const { resentMs } = fate;
+export function deliveryDetailTexts(outcome: DeliveryState, timeText: TimeText): Texts {
+  const { resentMs } = outcome;
   const resend: Texts | false = resentMs !== undefined &&
     [`after a resend at ${timeText(resentMs)}`, `曾于 ${timeText(resentMs)} 重发`];
-  const parts = [...partsOf(fate, timeText), resend].filter((part) => part !== false);
+  const parts = [...partsOf(outcome, timeText), resend].filter((part) => part !== false);
   return [parts.map(([english]) => english).join(", "), parts.map(([, chinese]) => chinese).join("，")];
 }
 
-function partsOf(fate: GroupFate, timeText: TimeText): (Texts | false)[] {
-  const { state, aheadCount, attempts = 0, untilMs, timeMs = 0 } = fate;
-  const [filter, cause] = [fate.filter, fate.cause].map((text) => printable(text ?? ""));
-  const [client, clientZh] = holderTexts(fate.client ?? "");
+function partsOf(outcome: DeliveryState, timeText: TimeText): (Texts | false)[] {
+  const { state, aheadCount, attempts = 0, untilMs, timeMs = 0 } = outcome;
+  const [filter, cause] = [outcome.filter, outcome.cause].map((text) => printable(text ?? ""));
+  const [client, clientZh] = holderTexts(outcome.client ?? "");
   const [until, untilZh] = dueTexts(untilMs ?? 0, timeText);
   const at: Texts = [`at ${timeText(timeMs)}`, timeText(timeMs)];
   switch (state) {
@@ -117,7 +117,7 @@ function partsOf(fate: GroupFate, timeText: TimeText): (Texts | false)[] {
         attempts > 0 && [`attempt ${attempts}`, `第 ${attempts} 次尝试`],
       ];
     case "passed":
-      if (fate.timeMs !== undefined) {
+      if (outcome.timeMs !== undefined) {
         return [[`acknowledged, unless it expired first, ${at[0]}`, `已确认，也可能先于 ${at[1]} 过期`]];
       }
       return [[

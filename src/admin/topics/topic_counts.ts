@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a topic holds, and which groups consume it. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
-import { ACCEPTS_PARTIAL } from "../../protocol/sight.ts";
+import { ACCEPTS_PARTIAL } from "../../protocol/visibility.ts";
 import { tryJson } from "../../requests/ask.ts";
 import { type Broker, brokersOf, Cluster } from "../cluster.ts";
 import { groupsBoundTo } from "../../requests/groups.ts";

@@ -8,7 +8,7 @@ import type { AdminPeer } from "../../requests/ask.ts";
 import { COUNTED_ELSEWHERE, onBehalfOf } from "../../protocol/bodies/quotas.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { SystemTopic } from "../../protocol/topic_name.ts";
-import { type Lender, LentClient } from "../../access/lending.ts";
+import { DelegatingClient, type Lender } from "../../access/lending.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
 import { type Master, postable, type ServiceCall, type TopicInfo, type WorkerSettings } from "../channel.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
@@ -31,7 +31,7 @@ export class AmqpCluster {
   readonly #routes: Refreshed<TopicInfo>;
   /** By an address with a prefix: whether a topic has all of it as its name. */
   readonly #prefixed: Refreshed<boolean>;
-  #client: LentClient | undefined;
+  #client: DelegatingClient | undefined;
   /** The broker's thread checks the clients. */
   readonly #lender: Lender = { mayLend: () => this.#settings().mayLend };
 
@@ -51,7 +51,7 @@ export class AmqpCluster {
       const isView = body !== undefined && body.length < body.buffer.byteLength;
       return await this.#ask("request", { ...request, body: isView ? postable([body]) : body }) as Command;
     }
-    this.#client ??= new LentClient("amqp", () => this.#lender, { credentials, tls });
+    this.#client ??= new DelegatingClient("amqp", () => this.#lender, { credentials, tls });
     const counted = quotaVersion === undefined
       ? request
       : { ...request, fields: onBehalfOf(COUNTED_ELSEWHERE, request.fields ?? {}) };

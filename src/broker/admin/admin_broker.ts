@@ -10,7 +10,7 @@ import { LOG_EXTENT_FIELD } from "../../protocol/headers/member.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { Sight } from "../../protocol/sight.ts";
+import type { Visibility } from "../../protocol/visibility.ts";
 import type { Response } from "../../remoting/command.ts";
 import { formatAddress } from "../../remoting/connection.ts";
 import { refused } from "../../protocol/response_error.ts";
@@ -98,18 +98,18 @@ async function allConsumerOffsets(
 }
 
 /** The figures of a broker sum up all teams. A team learns its version, and which of its own groups are held. */
-function shownInfo(info: ReadonlyMap<string, string>, sight: Sight): ReadonlyMap<string, string> {
-  if (sight.isWhole) return info;
+function shownInfo(info: ReadonlyMap<string, string>, visibility: Visibility): ReadonlyMap<string, string> {
+  if (visibility.isWhole) return info;
   const shown = new Map(info.entries().filter(([key]) => VERSION_KEYS.includes(key)));
-  const heldGroups = info.get(GROUPS_AT_PENDING_LIMIT)?.split(";").filter(sight.showsGroup) ?? [];
+  const heldGroups = info.get(GROUPS_AT_PENDING_LIMIT)?.split(";").filter(visibility.showsGroup) ?? [];
   if (heldGroups.length > 0) shown.set(GROUPS_AT_PENDING_LIMIT, heldGroups.join(";"));
   return shown;
 }
 
 /** Each slave asks for the extent of the log every second, and the whole table takes several system calls. */
-function runtimeInfo(options: AdminBrokerOptions, { fields, sight }: Request): Response {
+function runtimeInfo(options: AdminBrokerOptions, { fields, visibility }: Request): Response {
   const info = fields?.[LOG_EXTENT_FIELD] === undefined ? options.runtimeInfo() : logExtent(options.store);
-  return success(encodeKvTable(shownInfo(info, sight)));
+  return success(encodeKvTable(shownInfo(info, visibility)));
 }
 
 function logExtent({ minPhysicalOffset, maxPhysicalOffset }: AdminStore): Map<string, string> {

@@ -84,8 +84,8 @@ const CLIENT_KEYS = [
   "retrieveMessageFromPopRetryTopicV1",
 ];
 
-function getConfig({ config }: AdminConfigOptions, { sight }: Request): Response {
-  const shown = [...config.values()].filter(([key]) => sight.isWhole || CLIENT_KEYS.includes(key));
+function getConfig({ config }: AdminConfigOptions, { visibility }: Request): Response {
+  const shown = [...config.values()].filter(([key]) => visibility.isWhole || CLIENT_KEYS.includes(key));
   const lines = shown.map(([key, value]) => `${key}=${value}\n`).sort();
   return {
     code: ResponseCode.SUCCESS,

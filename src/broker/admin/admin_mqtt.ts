@@ -9,8 +9,8 @@ import type { BrokerContext } from "../context.ts";
 export function adminMqttHandlers(
   { protocols, mqttMaster }: Pick<BrokerContext, "protocols" | "mqttMaster">,
 ): [number, Handler][] {
-  const handle: Handler = async ({ code, fields, sight }) => {
-    const result = await protocols.get("mqtt")?.administer?.(code, fields, sight);
+  const handle: Handler = async ({ code, fields, visibility }) => {
+    const result = await protocols.get("mqtt")?.administer?.(code, fields, visibility);
     if (result === undefined) {
       return {
         code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED,

@@ -40,7 +40,7 @@ import type { DefinitionChange, Origin } from "./decisions.ts";
 import { FirstSends } from "./first_sends.ts";
 import { Home } from "./home.ts";
 import { homeFinder, type Registry, setsAt } from "./lookups.ts";
-import type { SetCopy } from "./set_copy.ts";
+import type { SetReplica } from "./set_replica.ts";
 import { SharedDefinitions } from "./shared_definitions.ts";
 
 /** How long a master without access control waits at its start, so that it serves no topic that was deleted. */
@@ -76,7 +76,7 @@ export class Catalog {
   readonly shared: SharedDefinitions;
   readonly firstSends: FirstSends;
   readonly #context: BrokerContext;
-  readonly #copy: SetCopy;
+  readonly #copy: SetReplica;
   readonly #parts: CatalogParts;
   readonly #link: HomeLink;
   /** A master has one of these two. */
@@ -86,7 +86,7 @@ export class Catalog {
   readonly #ownHandlers = new Map<number, Handler>();
   #isStopped = false;
 
-  constructor(context: BrokerContext, copy: SetCopy, parts: CatalogParts) {
+  constructor(context: BrokerContext, copy: SetReplica, parts: CatalogParts) {
     this.#context = context;
     this.#copy = copy;
     this.#parts = parts;
@@ -267,10 +267,12 @@ export class Catalog {
   }
 
   #status(request: Request): CatalogStatus {
-    const { fields, sight } = request;
+    const { fields, visibility } = request;
     const { catalogSet, brokerName } = this.#context.settings();
     const { replica, tables } = this.#copy;
-    const closedTopics = fields?.[WITH_TOPICS_FIELD] ? tables.closedTopics().filter(sight.showsTopic) : [];
+    const closedTopics = fields?.[WITH_TOPICS_FIELD]
+      ? tables.closedTopics().filter(visibility.showsTopic)
+      : [];
     const status = replica.status(this.#parts.secretOfSuperUser(request) !== undefined);
     return { home: catalogSet!, follower: brokerName, ...status, closedTopics };
   }

@@ -103,8 +103,8 @@ function producerConnections({ clients }: AdminClientsOptions, request: Request)
   return { code: ResponseCode.SUCCESS, body: encodeProducerConnection(members.map(connectionOf)) };
 }
 
-function allProducers({ clients }: AdminClientsOptions, { sight }: Request): Response {
-  const isShown = ({ connection }: GroupMember) => sight.showsUser(connection.introduction?.username);
+function allProducers({ clients }: AdminClientsOptions, { visibility }: Request): Response {
+  const isShown = ({ connection }: GroupMember) => visibility.showsUser(connection.introduction?.username);
   const shown = Array.from(
     clients.producerGroups(),
     ([group, members]) => [group, members.filter(isShown)] as const,

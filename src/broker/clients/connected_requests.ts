@@ -14,7 +14,7 @@ import {
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { Sight } from "../../protocol/sight.ts";
+import type { Visibility } from "../../protocol/visibility.ts";
 import type { Response } from "../../remoting/command.ts";
 import { type Connected, disconnectSelected, listConnected } from "../../remoting/connected.ts";
 import type { Connection } from "../../remoting/connection.ts";
@@ -37,7 +37,7 @@ export function connectedHandlers(options: ConnectedOptions): [number, Handler][
     [RequestCode.LIST_CLIENTS, (request) => {
       const wanted = listClientsRequest.decode(request.fields);
       const shown = connectedTo(options, request.connection).filter(({ user }) =>
-        request.sight.showsUser(user)
+        request.visibility.showsUser(user)
       );
       const own = listConnected(clock, shown, wanted);
       return withProxies(options, request, own, wanted.sampleMs);
@@ -89,9 +89,10 @@ export function connectedProxies(
 }
 
 /** Whether a proxy has clients of a topic or group that the user may see. A gRPC producer's groups are its topics. */
-export function showsProxy(sight: Sight, groups: ConnectionGroups | undefined): boolean {
-  if (sight.isWhole || groups === undefined) return sight.isWhole;
-  return groups.producers.values().some(sight.showsTopic) || groups.consumers.values().some(sight.showsGroup);
+export function showsProxy(visibility: Visibility, groups: ConnectionGroups | undefined): boolean {
+  if (visibility.isWhole || groups === undefined) return visibility.isWhole;
+  return groups.producers.values().some(visibility.showsTopic) ||
+    groups.consumers.values().some(visibility.showsGroup);
 }
 
 async function withProxies(
@@ -101,7 +102,7 @@ async function withProxies(
   sampleMs: number,
 ): Promise<Response> {
   const asked = [...connectedProxies(options)].map(async ([id, proxy]) => {
-    const isShown = showsProxy(request.sight, options.clients.groupsOn(proxy));
+    const isShown = showsProxy(request.visibility, options.clients.groupsOn(proxy));
     const answer = await askProxy(id, proxy, request, sampleMs + PROXY_TIMEOUT_MS);
     return isShown || answer?.total ? answer : undefined;
   });
@@ -114,13 +115,13 @@ async function withProxies(
 async function askProxy(
   id: string,
   proxy: Connection,
-  { code, fields, sight, user }: Request,
+  { code, fields, visibility, user }: Request,
   timeoutMs: number,
 ): Promise<ProxyClients | undefined> {
   const { host } = proxy.remote;
   // A proxy selects before it counts, so it is asked for the user's own clients.
-  const selection = { ...withoutCredentials(fields), ...!sight.isWhole && { user: user! } };
-  if (fields?.user && !sight.showsUser(fields.user)) return undefined;
+  const selection = { ...withoutCredentials(fields), ...!visibility.isWhole && { user: user! } };
+  if (fields?.user && !visibility.showsUser(fields.user)) return undefined;
   try {
     const response = await proxy.request({ code, fields: selection }, timeoutMs);
     if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return undefined;

@@ -19,12 +19,12 @@ import type { TransactionService } from "../transactions/open.ts";
 import type { Decisions, DecisionsOptions } from "./decisions.ts";
 import type { DelayedCounts, DelayedCountsOptions } from "./delayed_counts.ts";
 import type { LetterIds } from "./letter_ids.ts";
-import type { Standstills, StandstillsOptions } from "./standstills.ts";
+import type { StallTracker, StallTrackerOptions } from "./stall_tracker.ts";
 
 export type DiagnosticsParts =
   & DecisionsOptions
   & DelayedCountsOptions
-  & StandstillsOptions
+  & StallTrackerOptions
   & Pick<BrokerContext, "settings" | "protocols" | "isSlave">
   & {
     readonly clients: Clients;
@@ -45,5 +45,5 @@ export type Diagnostics = DiagnosticsParts & {
   readonly decisions: Decisions;
   readonly delayedCounts: DelayedCounts;
   readonly letterIds: LetterIds;
-  readonly standstills: Standstills;
+  readonly stalls: StallTracker;
 };

@@ -16,7 +16,7 @@ import { parseLiteQueue } from "../../protocol/lite.ts";
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import { dlqTopicOf, isRetryTopic, normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
-import type { Sight } from "../../protocol/sight.ts";
+import type { Visibility } from "../../protocol/visibility.ts";
 import { messageAt } from "../queue_records.ts";
 import { letterCounts } from "./dead_letters.ts";
 import { deliveryAt, isFilteredOut, isOfMqtt, lockHolderOf, stateOf } from "./deliveries.ts";
@@ -26,9 +26,9 @@ import { isStranded, type Position, positionsOf } from "./positions.ts";
 export async function groupStatuses(
   diagnostics: Diagnostics,
   { consumerGroup, topic, protocol }: HeaderOf<typeof groupStatusRequest>,
-  sight: Sight,
+  visibility: Visibility,
 ): Promise<GroupStatusList> {
-  if (protocol === "mqtt" && !consumerGroup) return { groups: await notableOfMqtt(diagnostics, sight) };
+  if (protocol === "mqtt" && !consumerGroup) return { groups: await notableOfMqtt(diagnostics, visibility) };
   const { clock, groups, offsets, topics, clients, decisions, delayedCounts } = diagnostics;
   await Promise.all([decisions.update(), delayedCounts.update()]);
   const ofMqtt = consumerGroup && isOfMqtt(diagnostics, consumerGroup)
@@ -38,7 +38,9 @@ export async function groupStatuses(
   const slices = new Slices(clock);
   const statuses: BrokerGroupStatus[] = [];
   for (
-    const group of consumerGroup ? [consumerGroup] : [...groups.table.groups.keys()].filter(sight.showsGroup)
+    const group of consumerGroup
+      ? [consumerGroup]
+      : [...groups.table.groups.keys()].filter(visibility.showsGroup)
   ) {
     const isUsed = clients.consumerGroup(group) !== undefined || offsets.topicsOf(group).length > 0 ||
       topics.has(dlqTopicOf(group));
@@ -52,12 +54,12 @@ export async function groupStatuses(
     if (slices.isOver) await slices.pause();
   }
   if (consumerGroup || topic) return { groups: statuses };
-  return { groups: [...statuses, ...await notableOfMqtt(diagnostics, sight)] };
+  return { groups: [...statuses, ...await notableOfMqtt(diagnostics, visibility)] };
 }
 
-async function notableOfMqtt(diagnostics: Diagnostics, sight: Sight): Promise<BrokerGroupStatus[]> {
+async function notableOfMqtt(diagnostics: Diagnostics, visibility: Visibility): Promise<BrokerGroupStatus[]> {
   return (await askMqtt(diagnostics, {})).filter(({ group }) =>
-    isOfMqtt(diagnostics, group) && sight.showsGroup(group)
+    isOfMqtt(diagnostics, group) && visibility.showsGroup(group)
   );
 }
 
@@ -214,7 +216,7 @@ class Survey {
   }
 
   #noteHead(position: Position): void {
-    const { clock, standstills } = this.#diagnostics;
+    const { clock, stalls } = this.#diagnostics;
     const { topic, queueId, floor, next, end, cursor } = position;
     const delivery = deliveryAt(this.#diagnostics, position, floor);
     if (delivery === undefined) return;
@@ -228,7 +230,7 @@ class Survey {
       // A message that has waited for a consumer has not been held for that long.
       sinceMs: known.attempts === 1 && poppedMs < Infinity
         ? poppedMs
-        : Math.min(poppedMs, standstills.sinceMs(position)),
+        : Math.min(poppedMs, stalls.sinceMs(position)),
       isOrdered: cursor?.isOrdered ?? lockHolderOf(this.#diagnostics, position) !== undefined,
       laterCount: end - next + (cursor?.pending.size ?? next - floor) - 1,
     };

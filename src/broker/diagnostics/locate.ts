@@ -4,10 +4,10 @@ import { onCluster, onGroup } from "../../access/access.ts";
 import { onMessage } from "../../access/copies.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import {
-  type GroupFate,
+  type DeliveryState,
   type LocateRequest,
   locateRequest,
-  MAX_FATES,
+  MAX_DELIVERY_STATES,
   type Whereabouts,
   type WhereaboutsList,
 } from "../../protocol/bodies/whereabouts.ts";
@@ -16,7 +16,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import { isInternalTopic, isWaitingTopic, WAITING_TOPICS } from "../../protocol/topic_rules.ts";
 import type { Request } from "../../remoting/request.ts";
-import { fateOf, groupsOf } from "./fates.ts";
+import { groupsOf, outcomeOf } from "./delivery_states.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import {
   CopySearch,
@@ -162,34 +162,37 @@ class Locating {
     }
     const groups = (owner === undefined ? groupsOf(diagnostics, subject) : [owner])
       .filter((group) => diagnostics.allows(this.#request, [onGroup(group, "Get", "Sub")]));
-    const fates: GroupFate[] = [];
-    for (const group of groups.slice(0, MAX_FATES)) {
-      fates.push(await fateOf(diagnostics, subject, group, others, this.#copies));
+    const outcomes: DeliveryState[] = [];
+    for (const group of groups.slice(0, MAX_DELIVERY_STATES)) {
+      outcomes.push(await outcomeOf(diagnostics, subject, group, others, this.#copies));
       if (this.#slices.isOver) await this.#slices.pause();
     }
-    const subscribers = owner === undefined ? await this.#mqttFatesOf(subject) : [];
+    const subscribers = owner === undefined ? await this.#mqttDeliveryStatesOf(subject) : [];
     return {
       messageId,
       topic,
       state: owner === undefined ? "stored" : "copy",
       place: placeOf(subject),
       expiresMs: subject.expiresMs <= MAX_DATE_MS ? subject.expiresMs : undefined,
-      groups: [...fates, ...subscribers].slice(0, MAX_FATES),
-      hasMoreGroups: groups.length + subscribers.length > MAX_FATES,
+      groups: [...outcomes, ...subscribers].slice(0, MAX_DELIVERY_STATES),
+      hasMoreGroups: groups.length + subscribers.length > MAX_DELIVERY_STATES,
     };
   }
 
-  async #mqttFatesOf({ physicalOffset, topic, queueId, queueOffset }: Trace): Promise<GroupFate[]> {
+  async #mqttDeliveryStatesOf(
+    { physicalOffset, topic, queueId, queueOffset }: Trace,
+  ): Promise<DeliveryState[]> {
     const { protocols, settings, allows, decisions } = this.#diagnostics;
     const seesAll = allows(this.#request, [onCluster(settings().clusterName, "Get")]);
-    const maySee = ({ group }: GroupFate) => seesAll || allows(this.#request, [onGroup(group, "Get", "Sub")]);
+    const maySee = ({ group }: DeliveryState) =>
+      seesAll || allows(this.#request, [onGroup(group, "Get", "Sub")]);
     const fields = { physicalOffset: String(physicalOffset) };
-    const fates = await protocols.get("mqtt")?.administer?.(RequestCode.LOCATE_MESSAGES, fields) ?? [];
-    return (fates as GroupFate[]).filter(maySee).map((fate) => {
-      const { group, state } = fate;
+    const outcomes = await protocols.get("mqtt")?.administer?.(RequestCode.LOCATE_MESSAGES, fields) ?? [];
+    return (outcomes as DeliveryState[]).filter(maySee).map((outcome) => {
+      const { group, state } = outcome;
       const skip = decisions.of({ topic, group, queueId }).get(queueOffset);
       const isFinished = state === "acknowledged" || state === "passed";
-      return skip !== undefined && isFinished ? { group, state: "skipped", timeMs: skip.timeMs } : fate;
+      return skip !== undefined && isFinished ? { group, state: "skipped", timeMs: skip.timeMs } : outcome;
     });
   }
 }

@@ -3,7 +3,7 @@ import { Decisions } from "./decisions.ts";
 import { DelayedCounts } from "./delayed_counts.ts";
 import type { Diagnostics, DiagnosticsParts } from "./diagnostics.ts";
 import { LetterIds } from "./letter_ids.ts";
-import { Standstills } from "./standstills.ts";
+import { StallTracker } from "./stall_tracker.ts";
 
 export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
   return {
@@ -29,7 +29,7 @@ export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
     consumes: parts.consumes,
     allows: parts.allows,
     isHandedOver: parts.isHandedOver,
-    standstills: new Standstills(parts),
+    stalls: new StallTracker(parts),
     decisions: new Decisions(parts),
     delayedCounts: new DelayedCounts(parts),
     letterIds: new LetterIds(parts),

@@ -32,14 +32,18 @@ export function diagnosticsHandlers(diagnostics: Diagnostics): [number, Returnin
   return [
     [
       RequestCode.GET_GROUP_STATUS,
-      asJson(({ fields, sight }) => groupStatuses(diagnostics, groupStatusRequest.decode(fields), sight)),
+      asJson(({ fields, visibility }) =>
+        groupStatuses(diagnostics, groupStatusRequest.decode(fields), visibility)
+      ),
     ],
     [RequestCode.SKIP_MESSAGE, serving(skipRequest, skipMessage)],
     [RequestCode.LIST_SETTLED_LETTERS, serving(settledLettersRequest, settledLetters)],
     [RequestCode.SETTLE_DEAD_LETTERS, serving(settleRequest, settleLetters)],
     [
       RequestCode.GET_TOPIC_EXTRAS,
-      asJson(({ fields, sight }) => topicExtras(diagnostics, topicExtrasRequest.decode(fields), sight)),
+      asJson(({ fields, visibility }) =>
+        topicExtras(diagnostics, topicExtrasRequest.decode(fields), visibility)
+      ),
     ],
     [RequestCode.LIST_WAITING_MESSAGES, serving(waitingRequest, listWaiting)],
     [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(diagnostics, request))],

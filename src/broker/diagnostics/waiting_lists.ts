@@ -13,7 +13,7 @@ import { Property } from "../../protocol/message/properties.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
 import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { refused } from "../../protocol/response_error.ts";
-import type { Sight } from "../../protocol/sight.ts";
+import type { Visibility } from "../../protocol/visibility.ts";
 import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import { messageAt } from "../queue_records.ts";
 import { TIMER_TOPIC } from "../schedule/timer_request.ts";
@@ -30,14 +30,14 @@ const READ_COUNT = 32;
 export async function topicExtras(
   diagnostics: Diagnostics,
   { topic: wanted }: { topic: string | undefined },
-  sight: Sight,
+  visibility: Visibility,
 ): Promise<TopicExtrasList> {
   const { store, topics, timers, transactions, decisions, delayedCounts } = diagnostics;
   await Promise.all([decisions.update(), delayedCounts.update()]);
   const extras = new Map<string, TopicExtras>();
   const add = (kind: keyof TopicExtras, counts: Iterable<readonly [string, number]>) => {
     for (const [topic, count] of counts) {
-      if (count <= 0 || topic !== (wanted || topic) || !topics.has(topic) || !sight.showsTopic(topic)) {
+      if (count <= 0 || topic !== (wanted || topic) || !topics.has(topic) || !visibility.showsTopic(topic)) {
         continue;
       }
       const known = extras.get(topic) ?? { scheduled: 0, undecided: 0, settled: 0 };

@@ -115,7 +115,7 @@ async function allGroupConfig(
   const { groupSeq, dataVersion, maxGroupNum } = allGroupConfigRequest.decode(request.fields);
   const { table } = groups;
   const asked = { from: groupSeq, dataVersion, maxCount: maxGroupNum };
-  const { isWhole, showsGroup } = request.sight;
+  const { isWhole, showsGroup } = request.visibility;
   const shows = isWhole ? undefined : showsGroup;
   const changes = tableChangesRequest.decode(request.fields);
   const changedNames = isWhole ? groups.recentChanges.askedBy(changes) : undefined;

@@ -18,22 +18,22 @@ export interface Backlog extends GroupTopic {
 }
 
 /** @throws I/O errors */
-export function backlogAt({ clock, store, offsets, standstills }: Diagnostics, position: Position): Backlog {
+export function backlogAt({ clock, store, offsets, stalls }: Diagnostics, position: Position): Backlog {
   const { group, topic, queueId, floor, next, cursor } = position;
   const lag = lagOf(position);
   const backlog = { group, topic: reportedTopic(position), lag, ageMs: 0, stillMs: 0, passed: next };
   if (lag === 0) return backlog;
   // Read first, so that a queue that moves now has stood still for no time.
   const lookedMs = clock.monotonicMs();
-  const standstill = standstills.note(position);
+  const stall = stalls.note(position);
   // Consumers that are given their queues by hand may never read this one.
   const isUntouched = next === floor && cursor === undefined &&
     offsets.query(group, topic, queueId) === NO_OFFSET;
   if (isUntouched && parseLiteQueue(topic) === undefined) return backlog;
-  const storedMs = standstill.floorStoredMs ?? store.storeTimestampOf(topic, queueId, floor);
-  if (storedMs >= 0) standstill.floorStoredMs = storedMs;
+  const storedMs = stall.floorStoredMs ?? store.storeTimestampOf(topic, queueId, floor);
+  if (storedMs >= 0) stall.floorStoredMs = storedMs;
   const ageMs = storedMs < 0 ? 0 : Math.max(0, clock.nowMs() - storedMs);
-  return { ...backlog, ageMs, stillMs: Math.max(0, Math.round(lookedMs - standstill.movedMs)) };
+  return { ...backlog, ageMs, stillMs: Math.max(0, Math.round(lookedMs - stall.movedMs)) };
 }
 
 /** Adds up the backlogs of two queues. */

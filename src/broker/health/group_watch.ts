@@ -143,7 +143,7 @@ export class GroupWatch {
   async #look(): Promise<void> {
     const { clock, isCopy, diagnostics } = this.#options;
     if (!isCopy()) await diagnostics.decisions.update();
-    diagnostics.standstills.forgetUnseen();
+    diagnostics.stalls.forgetUnseen();
     [this.#onsetsBefore, this.#onsets] = [this.#onsets, new Map()];
     const look = {
       backlogs: [],

@@ -17,7 +17,7 @@ import { silenceOf } from "../../protocol/expectations.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-import type { Sight } from "../../protocol/sight.ts";
+import type { Visibility } from "../../protocol/visibility.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
@@ -180,10 +180,10 @@ export class Health {
   }
 
   /** The topics and groups whose silence hides a symptom. */
-  #silenced(sight: Sight): Silenced[] {
+  #silenced(visibility: Visibility): Silenced[] {
     const all = [
-      ...this.#allSymptoms().filter((one) => isShown(one, sight)).map((one) => this.#silencedGroup(one)),
-      ...this.groups.latest.topicSymptoms.filter(({ topic }) => sight.showsTopic(topic)).map((one) =>
+      ...this.#allSymptoms().filter((one) => isShown(one, visibility)).map((one) => this.#silencedGroup(one)),
+      ...this.groups.latest.topicSymptoms.filter(({ topic }) => visibility.showsTopic(topic)).map((one) =>
         this.#silencedTopic(one)
       ),
     ].filter((one) => one !== undefined);
@@ -198,9 +198,9 @@ export class Health {
   }
 
   handlers(): [number, ReturningHandler][] {
-    const answer = async ({ sight }: Request) => ({
+    const answer = async ({ visibility }: Request) => ({
       code: ResponseCode.SUCCESS,
-      body: encodeJson(await this.#report(sight)),
+      body: encodeJson(await this.#report(visibility)),
     });
     const countRefusals = ({ fields }: Request) => {
       const { topic, count, sender, reason } = refusedSendsRequest.decode(fields);
@@ -210,26 +210,26 @@ export class Health {
     return [[RequestCode.GET_BROKER_HEALTH, answer], [RequestCode.REPORT_REFUSED_SENDS, countRefusals]];
   }
 
-  async #report(sight: Sight): Promise<Partial<BrokerHealth>> {
+  async #report(visibility: Visibility): Promise<Partial<BrokerHealth>> {
     const { replicaSet, acceptCounts: { certificateExpiryMs }, protocols } = this.#parts;
     await this.groups.refresh();
     const byKind = Map.groupBy(
-      byGroup(this.symptoms().filter((one) => isShown(one, sight))).sort((a, b) => b.count - a.count),
+      byGroup(this.symptoms().filter((one) => isShown(one, visibility))).sort((a, b) => b.count - a.count),
       ({ kind }) => kind,
     );
     const shown = {
       obstacle: this.obstacle,
       retentionMs: this.retentionMs,
       symptoms: [...byKind.values()].flatMap((some) => some.slice(0, MAX_SYMPTOMS_PER_KIND)),
-      topicSymptoms: this.topicSymptoms().filter(({ topic }) => sight.showsTopic(topic)).slice(
+      topicSymptoms: this.topicSymptoms().filter(({ topic }) => visibility.showsTopic(topic)).slice(
         0,
         MAX_SYMPTOMS_PER_KIND,
-      ).map((one) => withShownSender(one, sight)),
-      silenced: this.#silenced(sight).slice(0, MAX_SYMPTOMS_PER_KIND),
-      silentProxies: this.groups.latest.silentProxies.filter(({ groups }) => showsProxy(sight, groups))
+      ).map((one) => withShownSender(one, visibility)),
+      silenced: this.#silenced(visibility).slice(0, MAX_SYMPTOMS_PER_KIND),
+      silentProxies: this.groups.latest.silentProxies.filter(({ groups }) => showsProxy(visibility, groups))
         .map(({ host, ageMs }) => ({ host, ageMs })),
     };
-    if (!sight.isWhole) return shown;
+    if (!visibility.isWhole) return shown;
     return {
       ...shown,
       roleProblem: replicaSet.problem,
@@ -243,14 +243,14 @@ export class Health {
 }
 
 /** Symptoms of MQTT sessions count those of all teams. */
-function isShown({ kind, group }: GroupSymptom, sight: Sight): boolean {
-  return sight.isWhole || (!kind.startsWith("sessions") && sight.showsGroup(group));
+function isShown({ kind, group }: GroupSymptom, visibility: Visibility): boolean {
+  return visibility.isWhole || (!kind.startsWith("sessions") && visibility.showsGroup(group));
 }
 
 /** The reasons that rights and quotas give name the user, its address or its limit. */
-function withShownSender(symptom: TopicSymptom, sight: Sight): TopicSymptom {
+function withShownSender(symptom: TopicSymptom, visibility: Visibility): TopicSymptom {
   const { user, detail = "" } = symptom;
-  if (user === undefined || sight.showsUser(user)) return symptom;
+  if (user === undefined || visibility.showsUser(user)) return symptom;
   const isPersonal = detail.includes(user) || /\buser\b/i.test(detail);
   return { ...symptom, user: undefined, detail: isPersonal ? HIDDEN_REASON : detail };
 }

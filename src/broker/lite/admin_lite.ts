@@ -74,25 +74,25 @@ function groupsByParent({ table }: LiteTopics["options"]["groups"]): Map<string,
   return byParent;
 }
 
-function parentInfo(lite: LiteTopics, { fields, sight }: Request) {
+function parentInfo(lite: LiteTopics, { fields, visibility }: Request) {
   const { topic } = topicRequest.decode(fields);
   const { store, topics, groups } = lite.options;
   lite.requireParent(topic);
   return {
     topic,
     ttl: expirationMinutesOf(topics.get(topic)),
-    groups: groupsByParent(groups).get(topic)?.filter(sight.showsGroup) ?? [],
+    groups: groupsByParent(groups).get(topic)?.filter(visibility.showsGroup) ?? [],
     lmqNum: store.topics().filter(isLightName).length,
     liteTopicCount: lite.children.countOf(topic),
   };
 }
 
-function childInfo(lite: LiteTopics, { fields, sight }: Request) {
+function childInfo(lite: LiteTopics, { fields, visibility }: Request) {
   const { parentTopic, liteTopic } = liteTopicInfoRequest.decode(fields);
   lite.requireParent(parentTopic);
   const queue = liteQueueOf(parentTopic, liteTopic);
   const maxOffset = lite.options.store.maxOffset(queue, 0);
-  const shown = [...lite.subscribers.groupsOf(parentTopic)].filter(({ name }) => sight.showsGroup(name));
+  const shown = [...lite.subscribers.groupsOf(parentTopic)].filter(({ name }) => visibility.showsGroup(name));
   const subscriber = shown.flatMap((
     { name: group, isWildcard, byQueue },
   ) =>

@@ -132,7 +132,7 @@ class OffsetAdmin {
       sums.totalDiff += brokerOffset - shownOffset;
       sums.totalInflightDiff += pullOffset - shownOffset;
     };
-    const groups = [...this.#options.groupNames()].filter(request.sight.showsGroup).map((group) =>
+    const groups = [...this.#options.groupNames()].filter(request.visibility.showsGroup).map((group) =>
       [group, this.#consumeStatsByTopic(group, isOrder, add)] as const
     );
     const list = Object.assign(sums, { brokerAddr: this.#options.brokerAddress(), groups });
@@ -149,10 +149,10 @@ class OffsetAdmin {
     const { topic } = topicRequest.decode(request.fields);
     const { clients, offsets } = this.#options;
     const all = [...clients.groupsSubscribedTo(topic), ...offsets.groupsOf(topic).map(groupOfName)];
-    const groupList = new Set(all.filter(request.sight.showsGroup));
+    const groupList = new Set(all.filter(request.visibility.showsGroup));
     // Only in rmq: the topic's owner must know of other teams before it removes queues.
-    const hidesGroups = !request.sight.isWhole &&
-        [...all, ...this.#groupsBoundTo(topic)].some((group) => !request.sight.showsGroup(group)) ||
+    const hidesGroups = !request.visibility.isWhole &&
+        [...all, ...this.#groupsBoundTo(topic)].some((group) => !request.visibility.showsGroup(group)) ||
       undefined;
     const respond = (counts = {}) => ({
       code: ResponseCode.SUCCESS,

@@ -29,7 +29,7 @@ export function openPop(
 ): PopConsumption {
   const others = {
     client: context.client,
-    lentClient: context.lentClient,
+    delegatingClient: context.delegatingClient,
     route: parts.route,
     brokerName: context.settings().brokerName,
   };
@@ -70,7 +70,7 @@ export function openPop(
       },
     },
     askDefinitions: (topic, group) => isAlone() ? undefined : askOtherDefinitions(others, topic, group),
-    remote: remoteMessages({ client: context.lentClient, route: parts.route }),
+    remote: remoteMessages({ client: context.delegatingClient, route: parts.route }),
   });
   context.onStop(() => pop.stop());
   return pop;

@@ -17,7 +17,7 @@ const MASTER_ID = 0;
 export interface OtherMastersOptions {
   readonly client: Pick<RemotingClient, "request">;
   /** For a request that may create the client's group there. */
-  readonly lentClient: LentRequests;
+  readonly delegatingClient: LentRequests;
   readonly route: (topic: string) => Promise<TopicRouteData | undefined>;
   readonly brokerName: string;
 }
@@ -81,7 +81,7 @@ export async function askOtherDefinitions(
   const request = { code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, fields: groupRequest.encode({ group }) };
   const configs: GroupConfig[] = [];
   const failure = await askEach(options, topic, async (address) => {
-    const { code, body } = await options.lentClient.request(address, request, TIMEOUT_MS);
+    const { code, body } = await options.delegatingClient.request(address, request, TIMEOUT_MS);
     if (code === ResponseCode.SUCCESS) configs.push(decodeGroupConfig(body));
   });
   return { configs, failure };

@@ -64,10 +64,11 @@ export class StoredQuotas extends ReplicatedTable<QuotaTable> {
     const code = ResponseCode.SUCCESS;
     const quotas = this.#quotas;
     return [
-      [RequestCode.GET_QUOTAS, ({ fields, sight }) => {
+      [RequestCode.GET_QUOTAS, ({ fields, visibility }) => {
         const known = fields?.[KNOWN_VERSION_FIELD];
         const isShown = ({ type, name }: QuotaUse) =>
-          name === DEFAULT_NAME || (type === "User" ? sight.showsUser(name) : sight.showsTopic(name));
+          name === DEFAULT_NAME ||
+          (type === "User" ? visibility.showsUser(name) : visibility.showsTopic(name));
         if (known === undefined) {
           return { code, body: encodeJson({ uses: [...quotas.uses()].filter(isShown) }) };
         }

@@ -240,7 +240,7 @@ async function allTopicConfig(options: AdminTopicOptions, request: Request): Pro
   const { clock, topics, metadataPageCount, deletedTopics } = options;
   const { topicSeq, dataVersion, maxTopicNum } = allTopicConfigRequest.decode(request.fields);
   const asked = { from: topicSeq, dataVersion, maxCount: maxTopicNum };
-  const { isWhole, showsTopic } = request.sight;
+  const { isWhole, showsTopic } = request.visibility;
   const shows = isWhole ? undefined : showsTopic;
   const changes = tableChangesRequest.decode(request.fields);
   const changedNames = isWhole ? topics.recentChanges.askedBy(changes) : undefined;

@@ -6,7 +6,7 @@ import { UsageError } from "../../base/usage_error.ts";
 import { Budget } from "../../mirror/budget.ts";
 import { type CutOver, cutOver, cutOverWithoutSource, linksToCutOver } from "../../mirror/cutover.ts";
 import { runMirror } from "../../mirror/run.ts";
-import { Mirror } from "../../mirror/set_copy.ts";
+import { Mirror } from "../../mirror/set_mirror.ts";
 import { type PlacedLink, Site, topicsOf } from "../../mirror/site.ts";
 import {
   isTopicPattern,

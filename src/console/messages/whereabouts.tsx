@@ -3,8 +3,12 @@
 /** @jsxImportSource hono/jsx */
 /** Where a message is, and what has become of it for each group. */
 import type { Located } from "../../admin/messages/message_locating.ts";
-import { FATE_NAMES, fateDetailTexts, whereaboutsTexts } from "../../admin/messages/whereabouts_text.ts";
-import type { GroupFate, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
+import {
+  deliveryDetailTexts,
+  STATUS_NAMES,
+  whereaboutsTexts,
+} from "../../admin/messages/whereabouts_text.ts";
+import type { DeliveryState, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { visible } from "../text/body.ts";
 import { Empty, Link, Notice, Section } from "../ui/elements.tsx";
@@ -25,8 +29,8 @@ function recallLink({ t, mayChange }: View, { topic, recallHandle: handle }: Whe
   );
 }
 
-function stateName({ t }: View, { state }: GroupFate) {
-  return <b class={state === "dead" ? "red" : undefined}>{t(...FATE_NAMES[state])}</b>;
+function stateName({ t }: View, { state }: DeliveryState) {
+  return <b class={state === "dead" ? "red" : undefined}>{t(...STATUS_NAMES[state])}</b>;
 }
 
 /** The section of a message's page that tells where the message is. */
@@ -37,24 +41,24 @@ export function whereaboutsSection(view: View, located: Located) {
   if (state !== "stored" && state !== "copy") {
     return <Notice level="warn">{sentence(view, located)} {recallLink(view, whereabouts)}</Notice>;
   }
-  const isElsewhere = (other: GroupFate["place"]) =>
+  const isElsewhere = (other: DeliveryState["place"]) =>
     other !== undefined && other.physicalOffset !== message.physicalOffset;
-  const text = (fate: GroupFate) => visible(t(...fateDetailTexts(fate, dateTime)));
-  const detail = (fate: GroupFate) => (
+  const text = (outcome: DeliveryState) => visible(t(...deliveryDetailTexts(outcome, dateTime)));
+  const detail = (outcome: DeliveryState) => (
     <>
-      {text(fate) && `· ${text(fate)}`}{" "}
-      {isElsewhere(fate.place) && (
-        <a class="in-text" href={messageHref([fate.broker ?? broker, fate.place!])}>
-          {isDlqTopic(fate.place!.topic)
+      {text(outcome) && `· ${text(outcome)}`}{" "}
+      {isElsewhere(outcome.place) && (
+        <a class="in-text" href={messageHref([outcome.broker ?? broker, outcome.place!])}>
+          {isDlqTopic(outcome.place!.topic)
             ? t("Open the dead letter", "查看死信")
             : t("Open the retry", "查看重试消息")}
         </a>
       )}
     </>
   );
-  const columns: Column<GroupFate>[] = [
+  const columns: Column<DeliveryState>[] = [
     [w.group, ({ group }) => <Link to="groups" name={group} />],
-    [w.status, (fate) => <>{stateName(view, fate)} {detail(fate)}</>, "wrap"],
+    [w.status, (outcome) => <>{stateName(view, outcome)} {detail(outcome)}</>, "wrap"],
   ];
   const original = isElsewhere(place) && (
     <a href={messageHref([broker, place])}>{t("Open the original", "查看原消息")}</a>
@@ -83,8 +87,8 @@ export function locatedRow(view: View, located: Located) {
       {messageRow(view, [broker, message], { showsTopic: true })}
       <p>
         <span>{sentence(view, located)} {recallLink(view, whereabouts)}</span>
-        {groups.slice(0, MAX_SUMMARIZED_GROUPS).map((fate) => (
-          <span>{visible(fate.group)} {stateName(view, fate)}</span>
+        {groups.slice(0, MAX_SUMMARIZED_GROUPS).map((outcome) => (
+          <span>{visible(outcome.group)} {stateName(view, outcome)}</span>
         ))}
         {groups.length > MAX_SUMMARIZED_GROUPS && <a href={messageHref([broker, message])}>{view.w.all}</a>}
       </p>

@@ -5,7 +5,7 @@ import type { Cluster } from "../../admin/cluster.ts";
 import { Settlements } from "../../admin/messages/letter_selection.ts";
 import type { Source } from "../../admin/messages/message_reading.ts";
 import type { Found } from "../../admin/messages/message_search.ts";
-import { FATE_NAMES } from "../../admin/messages/whereabouts_text.ts";
+import { STATUS_NAMES } from "../../admin/messages/whereabouts_text.ts";
 import { DLQ_PREFIX, dlqTopicOf } from "../../protocol/message/retry_topic.ts";
 import { MessageFilter, messageList } from "../messages/list.tsx";
 import { messageRow } from "../messages/row.tsx";
@@ -134,7 +134,7 @@ function letterRow(view: View, found: Found, settlements: Settlements | undefine
         />
       )}
       {messageRow(view, found)}
-      {settled && <span class="badge">{t(...FATE_NAMES[settled.action])} {ago(settled.timeMs)}</span>}
+      {settled && <span class="badge">{t(...STATUS_NAMES[settled.action])} {ago(settled.timeMs)}</span>}
     </div>
   );
 }

@@ -186,7 +186,7 @@ function pollingMsOf(wantedMs: number | undefined, timeoutMs: number, settings: 
   );
 }
 
-type Fate = "deliver" | "skip" | "release" | "dead-letter";
+type Outcome = "deliver" | "skip" | "release" | "dead-letter";
 
 class Receive implements Call<PopResult> {
   readonly connection: CallConnection;
@@ -222,7 +222,7 @@ class Receive implements Call<PopResult> {
     for (const message of messages) {
       // The receives before this one may have filled the buffers since the pop.
       if (call.isClosed || byteCount >= MAX_RESPONSE_BYTES || isCongested(this.connection)) break;
-      if (this.#fateByProperties(message) !== undefined) continue;
+      if (this.#outcomeByProperties(message) !== undefined) continue;
       await message.prepare(digestFor(call.head));
       byteCount += message.body.length;
     }
@@ -264,8 +264,8 @@ class Receive implements Call<PopResult> {
     const { renewals } = this.#context;
     const traces = this.#context.traces?.of(this.#query.topic);
     this.#endIfRefused(result);
-    const fates = messages.map((message) => this.#fateOf(message));
-    const delivered = messages.filter((_, at) => fates[at] === "deliver");
+    const outcomes = messages.map((message) => this.#outcomeOf(message));
+    const delivered = messages.filter((_, at) => outcomes[at] === "deliver");
     if (delivered.length > 0) {
       this.#respond(OK, delivered);
       if (traces !== undefined) {
@@ -284,24 +284,24 @@ class Receive implements Call<PopResult> {
     }
     const withheld: Promise<void>[] = [];
     messages.forEach((message, at) => {
-      if (fates[at] !== "deliver") withheld.push(this.#withhold(message, fates[at]));
+      if (outcomes[at] !== "deliver") withheld.push(this.#withhold(message, outcomes[at]));
     });
     // After an empty response a FIFO client repeats its attempt id, which would pop unsettled messages again.
     if (delivered.length === 0) void Promise.all(withheld).then(() => this.stopWaiting());
     result.giveBack?.();
   }
 
-  #fateByProperties(message: DeliveredMessage): Fate | undefined {
+  #outcomeByProperties(message: DeliveredMessage): Outcome | undefined {
     const { topic, tags, maxAttempts } = this.#query;
     // The broker compares only the hashes of tags.
     if (tags.length > 0 && !tags.includes(message.properties.get(Known.TAGS) ?? "")) return "skip";
     return limitsDeliveries(topic) && isBeyondLimit(message.attempt, maxAttempts) ? "dead-letter" : undefined;
   }
 
-  #fateOf(message: DeliveredMessage): Fate {
+  #outcomeOf(message: DeliveredMessage): Outcome {
     const { call, topic } = this.#query;
-    const fate = this.#fateByProperties(message);
-    if (fate !== undefined) return fate;
+    const outcome = this.#outcomeByProperties(message);
+    if (outcome !== undefined) return outcome;
     // Later messages must not overtake it.
     if (message.isCompressed) this.#byteCount = MAX_RESPONSE_BYTES;
     if (call.isClosed || this.#byteCount >= MAX_RESPONSE_BYTES) return "release";
@@ -319,17 +319,22 @@ class Receive implements Call<PopResult> {
   }
 
   /** If this fails, the lease expires and the message is popped again. */
-  async #withhold({ handle, id }: DeliveredMessage, fate: Fate): Promise<void> {
+  async #withhold({ handle, id }: DeliveredMessage, outcome: Outcome): Promise<void> {
     const { broker } = this.#context;
     const { call, topic, group } = this.#query;
     try {
       const lease = parseLease(topic, group, handle);
-      if (fate === "skip") await perform(call, this.#queues.ack, targetOf(call, lease));
+      if (outcome === "skip") await perform(call, this.#queues.ack, targetOf(call, lease));
       // Suspended, because no consumer has seen the message: it must not use up an attempt.
-      else if (fate === "release") await changeLease(broker, call, lease, RELEASE_MS, { suspend: true });
+      else if (outcome === "release") await changeLease(broker, call, lease, RELEASE_MS, { suspend: true });
       else await deadLetter(broker, call, lease, id);
     } catch (error) {
-      logger.warn("can't {fate} a message of {topic} for {group}: {error}", { fate, topic, group, error });
+      logger.warn("can't {outcome} a message of {topic} for {group}: {error}", {
+        outcome,
+        topic,
+        group,
+        error,
+      });
     }
   }
 

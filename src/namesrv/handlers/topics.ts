@@ -80,8 +80,8 @@ export function topicHandlers(
   ]);
 }
 
-function shownOf(topics: Iterable<string>, { sight }: Request): Response {
-  return listOf([...topics].filter(sight.showsTopic));
+function shownOf(topics: Iterable<string>, { visibility }: Request): Response {
+  return listOf([...topics].filter(visibility.showsTopic));
 }
 
 function listOf(topicList: Iterable<string>, brokerAddr?: string): Response {

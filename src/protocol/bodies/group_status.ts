@@ -12,7 +12,7 @@ export const groupStatusRequest = header({
 });
 
 /** A queue that has had lag for this long without moving stands still. Clients commit every five seconds. */
-export const STANDSTILL_MS = 15_000;
+export const STALL_MS = 15_000;
 
 /** Each message that a group has not finished is in exactly one of these counts. */
 export interface GroupCounts {
@@ -97,7 +97,7 @@ export function suspicionOf(
 ): number {
   const isFailing = state === "retrying" || attempts > 1;
   if (isOrdered && isFailing) return Suspicion.BLOCKS;
-  if (nowMs - sinceMs >= STANDSTILL_MS) {
+  if (nowMs - sinceMs >= STALL_MS) {
     if (state === "unacknowledged") return Suspicion.HELD_LONG;
     if (state === "ready") return Suspicion.NOT_FETCHED;
   }

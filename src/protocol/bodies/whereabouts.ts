@@ -58,12 +58,12 @@ export interface Whereabouts {
   /** The producer group of a transaction. */
   readonly producerGroup?: string | undefined;
   readonly checkCount?: number | undefined;
-  readonly groups: readonly GroupFate[];
+  readonly groups: readonly DeliveryState[];
   /** There are more groups or MQTT subscribers than are listed. */
   readonly hasMoreGroups?: boolean | undefined;
 }
 
-export type FateState =
+export type DeliveryStatus =
   | "waiting"
   | "filtered"
   | "held"
@@ -81,9 +81,9 @@ export type FateState =
   | "unknown";
 
 /** What has become of a message for one group. */
-export interface GroupFate {
+export interface DeliveryState {
   readonly group: string;
-  readonly state: FateState;
+  readonly state: DeliveryStatus;
   /** While it waits: the earlier messages of its queue that no consumer has got. */
   readonly aheadCount?: number | undefined;
   /** The expression that filters it out. */
@@ -105,7 +105,7 @@ export interface GroupFate {
   readonly broker?: string;
 }
 
-export const MAX_FATES = 200;
+export const MAX_DELIVERY_STATES = 200;
 
 export interface WhereaboutsList {
   readonly messages: readonly Whereabouts[];

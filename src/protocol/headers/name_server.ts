@@ -30,4 +30,4 @@ export const memberGroupRequest = header({ clusterName: text, brokerName: text }
 /** Maps ordered topics to `brokerName:queues;…`. The only namespace that name servers interpret. */
 export const ORDER_NAMESPACE = "ORDER_TOPIC_CONFIG";
 /** Maps the hosts that have missed a deployment to their sealed files. Only super users may read or change it. */
-export const PARCELS_NAMESPACE = "RMQ_DEPLOYMENT";
+export const CONFIG_BUNDLES_NAMESPACE = "RMQ_DEPLOYMENT";

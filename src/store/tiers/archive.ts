@@ -19,7 +19,7 @@ import { tiersNotePath } from "../checkpoint/store_contents.ts";
 import { type Files, isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import { LINK_BYTES, linkOf } from "../log/log_link.ts";
-import { type Anchor, Catalog, chainBefore, loadContents, saveContents } from "./catalog.ts";
+import { type Anchor, chainBefore, loadContents, saveContents, SegmentIndex } from "./segment_index.ts";
 import { contentsKey, parseSegmentName, type SegmentName, segmentName, segmentOfKey } from "./format.ts";
 import { Lifetimes, type LifetimesOptions } from "./lifetimes.ts";
 import { findSegments } from "./listing.ts";
@@ -57,7 +57,7 @@ export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions {
 
 export class Archive {
   readonly lifetimes: Lifetimes;
-  catalog = new Catalog();
+  segmentIndex = new SegmentIndex();
   /** Log files that end at or before this offset are uploaded, or too old for it, and may be deleted. */
   uploadedOffset = 0;
   /** Why the last round failed. */
@@ -66,13 +66,13 @@ export class Archive {
   readonly #retentions: RetentionNote;
   #listed = new Map<string, SegmentName>();
   #listedMs = -Infinity;
-  /** The log offset up to which the catalog has everything that was listed; -1 before the first listing. */
+  /** The log offset up to which the segment index has everything that was listed; -1 before the first listing. */
   #catalogEnd = -1;
-  /** The newest segment that the catalog leaves out as expired. A longer retention brings it back. */
+  /** The newest segment that the segment index leaves out as expired. A longer retention brings it back. */
   #leftOut: SegmentName | undefined;
   /** Segments in which a read missed an object. Another replica may have written their contents again. */
   readonly #suspects = new Set<string>();
-  /** Whether a segment in the catalog may have gained topics. */
+  /** Whether a segment in the segment index may have gained topics. */
   #isRewritten = false;
   /** The last segment that was made of the oldest log file, and the retentions that it was made under. */
   #kept: { name: string; retentions: string } | undefined;
@@ -82,7 +82,7 @@ export class Archive {
   #noted: SegmentName | undefined;
   /** Set from a failed read until a listing succeeds. */
   #outage: string | undefined;
-  /** Serializes changes to listing and catalog. */
+  /** Serializes changes to listing and segment index. */
   readonly #serially = serially();
   /** Serializes what deletes objects, or writes a segment again. */
   readonly #rewriting = serially();
@@ -112,7 +112,7 @@ export class Archive {
       (this.#catalogEnd < 0 ? "starting" : undefined);
   }
 
-  /** Whether the catalog covers everything before the local log. */
+  /** Whether the segment index covers everything before the local log. */
   get isCurrent(): boolean {
     return this.#catalogEnd >= this.#options.log.minOffset &&
       (this.#leftOut === undefined || this.lifetimes.hasExpired(this.#leftOut));
@@ -132,7 +132,7 @@ export class Archive {
         const isWritten = lifetimes.isWanted(name) &&
           await this.#rewriting(() => copyLogFile({ log, objects, clock, lifetimes }, name));
         await this.#serially(() => {
-          this.#isRewritten ||= this.catalog.segments.at(-1)?.name === name.name;
+          this.#isRewritten ||= this.segmentIndex.segments.at(-1)?.name === name.name;
           return this.#advance(name.start + log.fileBytes, isWritten ? name : undefined);
         });
         this.#kept = { name: name.name, retentions };
@@ -145,10 +145,11 @@ export class Archive {
     }
   }
 
-  /** Resolves when a message that the catalog lacks is known not to be there. @throws UnreachableError */
+  /** Resolves when a message that the segment index lacks is known not to be there. @throws UnreachableError */
   async confirm(): Promise<void> {
     const { log, clock } = this.#options;
-    const isGapless = (this.catalog.segments.at(-1)?.start ?? -Infinity) + log.fileBytes >= log.minOffset;
+    const isGapless =
+      (this.segmentIndex.segments.at(-1)?.start ?? -Infinity) + log.fileBytes >= log.minOffset;
     if (this.isCurrent && (isGapless || clock.monotonicMs() - this.#listedMs < GAP_RELIST_MS)) return;
     if (this.#outage !== undefined) throw new UnreachableError(this.#outage);
     await this.#refresh();
@@ -173,7 +174,7 @@ export class Archive {
   /** @throws UnreachableError */
   async offer(): Promise<OfferedSegment[]> {
     if (!this.isCurrent) await this.confirm();
-    return this.catalog.segments.map(offered);
+    return this.segmentIndex.segments.map(offered);
   }
 
   /** The segments of another replica that precede the log, and are not here or lack topics; newest first. */
@@ -282,7 +283,7 @@ export class Archive {
     }
   }
 
-  /** Files may be deleted only once the catalog has them, and the note demands tiered storage. */
+  /** Files may be deleted only once the segment index has them, and the note demands tiered storage. */
   async #advance(end: number, newest: SegmentName | undefined): Promise<void> {
     const { files, storeDirectory } = this.#options;
     if (newest !== undefined) this.#listed.set(newest.name, newest);
@@ -301,7 +302,7 @@ export class Archive {
       const startMs = clock.monotonicMs();
       await this.#retentions.load();
       const noted = this.#noted;
-      const known = [...this.catalog.segments, ...noted ? [noted] : []].filter((one) =>
+      const known = [...this.segmentIndex.segments, ...noted ? [noted] : []].filter((one) =>
         !this.lifetimes.hasExpired(one)
       );
       const anchor = await this.#anchorAt(Math.max(this.uploadedOffset, log.minOffset));
@@ -330,7 +331,7 @@ export class Archive {
     return this.#refreshing;
   }
 
-  /** Makes the catalog the history before the log file at `start`, or before the oldest one. */
+  /** Makes the segment index the history before the log file at `start`, or before the oldest one. */
   async #follow(start: number): Promise<void> {
     const { log, objects } = this.#options;
     start = Math.max(start, log.minOffset, this.uploadedOffset);
@@ -339,17 +340,17 @@ export class Archive {
     const chain = anchor === undefined ? [] : chainBefore(anchor, [...this.#listed.values()]);
     const expiredCount = chain.findIndex((one) => !this.lifetimes.hasExpired(one));
     if (this.#hasExpiredSegments) {
-      const keptAt = this.catalog.segments.findIndex((one) => !this.lifetimes.hasExpired(one));
-      await this.#asDeletion(() => this.catalog.dropOldest(keptAt < 0 ? Infinity : keptAt));
+      const keptAt = this.segmentIndex.segments.findIndex((one) => !this.lifetimes.hasExpired(one));
+      await this.#asDeletion(() => this.segmentIndex.dropOldest(keptAt < 0 ? Infinity : keptAt));
     }
-    const known = this.#isRewritten ? new Catalog() : this.catalog;
-    this.catalog = await known.following(expiredCount < 0 ? [] : chain.slice(expiredCount), objects);
+    const known = this.#isRewritten ? new SegmentIndex() : this.segmentIndex;
+    this.segmentIndex = await known.following(expiredCount < 0 ? [] : chain.slice(expiredCount), objects);
     this.#isRewritten = false;
     this.#catalogEnd = start;
     this.#leftOut = expiredCount < 0 ? chain.at(-1) : chain[expiredCount - 1];
   }
 
-  /** Makes a change to the catalog that takes messages from consumers. */
+  /** Makes a change to the segment index that takes messages from consumers. */
   async #asDeletion(change: () => void): Promise<void> {
     const end = await this.#options.beginDeletion();
     try {
@@ -378,10 +379,10 @@ export class Archive {
     const { objects } = this.#options;
     const { lifetimes } = this;
     const due = lifetimes.mayDiffer
-      ? this.catalog.firstSegments((segment, topic) => lifetimes.hasTopicExpired(segment, topic))
+      ? this.segmentIndex.firstSegments((segment, topic) => lifetimes.hasTopicExpired(segment, topic))
       : [];
     const segments = new Set([
-      ...this.catalog.segments.filter(({ name }) => this.#suspects.delete(name)),
+      ...this.segmentIndex.segments.filter(({ name }) => this.#suspects.delete(name)),
       ...due,
     ]);
     for (const segment of [...segments].slice(0, DELETES_PER_ROUND)) {
@@ -392,13 +393,13 @@ export class Archive {
         if (this.#isOwner && due.includes(segment)) {
           contents = await pruneSegment(objects, name, contents, hasExpired);
         }
-        await this.#serially(() => this.#asDeletion(() => this.catalog.revise(name, contents)));
+        await this.#serially(() => this.#asDeletion(() => this.segmentIndex.revise(name, contents)));
       });
     }
   }
 
   get #hasExpiredSegments(): boolean {
-    const [oldest] = this.catalog.segments;
+    const [oldest] = this.segmentIndex.segments;
     return oldest !== undefined && this.lifetimes.hasExpired(oldest);
   }
 

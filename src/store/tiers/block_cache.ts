@@ -5,7 +5,7 @@ import { crc32 } from "node:zlib";
 import type { ByteRange } from "../../base/objects/object_store.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
 import { readLong } from "../../protocol/message/record.ts";
-import type { Span } from "./catalog.ts";
+import type { Span } from "./segment_index.ts";
 import { dataKey, type Row, ROW_BYTES, type Segment } from "./format.ts";
 
 /** Requests in flight; further ones wait. */

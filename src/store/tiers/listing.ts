@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds the segments in object storage. Consumers skip a segment that is not found, so one listing is no proof. */
 import { exists, type ObjectStore } from "../../base/objects/object_store.ts";
-import { type Anchor, chainBefore } from "./catalog.ts";
+import { type Anchor, chainBefore } from "./segment_index.ts";
 import { contentsKey, namePrefix, parseSegmentName, type SegmentName } from "./format.ts";
 
 export interface ExpectedSegments {

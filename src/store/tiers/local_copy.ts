@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Copies to the local tier what must outlast a log file. */
-import { saveContents } from "./catalog.ts";
+import { saveContents } from "./segment_index.ts";
 import type { SegmentName } from "./format.ts";
 import { removeUnused } from "./pruning.ts";
 import { uploadData, type UploadOptions } from "./upload.ts";

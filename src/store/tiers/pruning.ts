@@ -5,7 +5,7 @@
  */
 import { eachAtOnce, type ObjectStore } from "../../base/objects/object_store.ts";
 import { isSpaceError } from "../files/files.ts";
-import { saveContents } from "./catalog.ts";
+import { saveContents } from "./segment_index.ts";
 import { type Contents, contentsKey, dataFolder, dataObjectsOf } from "./format.ts";
 
 const EMPTY: Contents = { parts: [], indexCrc: 0, buckets: [0], queues: [] };

@@ -10,7 +10,7 @@ import { propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
 import { bisect } from "../../base/collections/bisect.ts";
 import type { GetLimits, MessageFilter } from "../types.ts";
 import type { BlockCache } from "./block_cache.ts";
-import type { Span } from "./catalog.ts";
+import type { Span } from "./segment_index.ts";
 import { KEY_BYTES, keyHash, readRow, type Row, ROW_BYTES, type Segment } from "./format.ts";
 import { messageCountOf } from "./upload.ts";
 

@@ -19,7 +19,7 @@ import type { QueueReader } from "../read/queue_reader.ts";
 import type { GetLimits, GetResult, GetStatus } from "../types.ts";
 import { Archive, type ArchiveOptions } from "./archive.ts";
 import { BlockCache, findRecord } from "./block_cache.ts";
-import type { Span } from "./catalog.ts";
+import type { Span } from "./segment_index.ts";
 import { isTiered } from "./format.ts";
 import { findByKey, offsetAtTime, readSpan } from "./segment_reader.ts";
 
@@ -75,9 +75,9 @@ export class Tiers {
 
   status(): TiersStatus {
     const { log } = this.#options;
-    const { problem, catalog, uploadedOffset } = this.archive;
+    const { problem, segmentIndex, uploadedOffset } = this.archive;
     let storedBytes = 0;
-    for (const { parts } of catalog.segments) for (const { bytes } of parts) storedBytes += bytes;
+    for (const { parts } of segmentIndex.segments) for (const { bytes } of parts) storedBytes += bytes;
     const backlogBytes = this.isLocal ? 0 : Math.max(
       0,
       log.fileStart(log.flushedOffset) - Math.max(uploadedOffset, log.minOffset),
@@ -88,7 +88,7 @@ export class Tiers {
   /** The next offset of each queue, as far as object storage knows. May be incomplete during an outage. */
   async queueEnds(): Promise<Iterable<{ topic: string; queueId: number; offset: number }>> {
     if (!this.archive.isCurrent) await this.archive.confirm().catch(() => {});
-    return this.archive.catalog.queueEnds();
+    return this.archive.segmentIndex.queueEnds();
   }
 
   close(): Promise<void> {
@@ -100,7 +100,7 @@ export class Tiers {
   minOffset(topic: string, queueId: number): number {
     const localMin = this.#options.queues.minOffset(topic, queueId, this.#options.log.minOffset);
     if (localMin === 0 || !isTiered(topic)) return localMin;
-    const first = this.archive.catalog.spansOf(topic, queueId)[0]?.first;
+    const first = this.archive.segmentIndex.spansOf(topic, queueId)[0]?.first;
     return Math.min(localMin, first ?? (this.archive.isCurrent ? localMin : 0));
   }
 
@@ -141,7 +141,7 @@ export class Tiers {
 
   /** The span that holds `offset`, or else the next one. */
   #spanFrom(topic: string, queueId: number, offset: number): Span | undefined {
-    const spans = this.archive.catalog.spansOf(topic, queueId);
+    const spans = this.archive.segmentIndex.spansOf(topic, queueId);
     const index = bisect(0, spans.length, (at) => spans[at].first <= offset);
     return index > 0 && offset < spans[index - 1].end ? spans[index - 1] : spans[index];
   }
@@ -176,7 +176,7 @@ export class Tiers {
       return lookup.offsetByTime(topic, queueId, timestampMs, boundary);
     }
     await this.archive.confirm();
-    const span = this.archive.catalog.spansOf(topic, queueId).find(({ lastMs }) => lastMs >= fromMs);
+    const span = this.archive.segmentIndex.spansOf(topic, queueId).find(({ lastMs }) => lastMs >= fromMs);
     const lower = Math.min(
       localMin,
       span === undefined ? localMin : await offsetAtTime(this.#cache, span, fromMs),
@@ -190,7 +190,9 @@ export class Tiers {
     const local = this.#options.lookup.offsetByTime(topic, queueId, timestampMs, "LOWER");
     if (localMin === 0 || local > localMin) return local;
     if (!this.archive.isCurrent) return this.minOffset(topic, queueId);
-    const span = this.archive.catalog.spansOf(topic, queueId).find(({ lastMs }) => lastMs >= timestampMs);
+    const span = this.archive.segmentIndex.spansOf(topic, queueId).find(({ lastMs }) =>
+      lastMs >= timestampMs
+    );
     return Math.min(localMin, span?.first ?? localMin);
   }
 
@@ -227,7 +229,7 @@ export class Tiers {
   async fetchRecord(physicalOffset: number): Promise<Buffer | undefined> {
     if (physicalOffset < 0 || physicalOffset >= this.#options.log.minOffset) return undefined;
     await this.archive.confirm();
-    const segment = this.archive.catalog.segments.findLast(({ start }) => start <= physicalOffset);
+    const segment = this.archive.segmentIndex.segments.findLast(({ start }) => start <= physicalOffset);
     if (segment === undefined) return undefined;
     const partsEnd = segment.parts.find(({ end }) => end > physicalOffset)?.end;
     for (const [part, { end, bytes, crc }] of segment.parts.entries()) {
@@ -286,7 +288,7 @@ export class Tiers {
     await this.archive.confirm();
     const isInRange = ({ segment, firstMs, lastMs }: Span) =>
       segment.start < before && firstMs <= endMs && lastMs >= beginMs;
-    const spans = [...this.archive.catalog.queuesOf(topic)].flatMap((spans) => spans.filter(isInRange));
+    const spans = [...this.archive.segmentIndex.queuesOf(topic)].flatMap((spans) => spans.filter(isInRange));
     const bySegment = Map.groupBy(spans, ({ segment }) => segment);
     const segments = [...bySegment.keys()].sort((a, b) => b.start - a.start);
     if (segments.length === 0) return [];

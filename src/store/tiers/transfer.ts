@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
 import type { ByteRange, ObjectStore } from "../../base/objects/object_store.ts";
-import { parseContents } from "./catalog.ts";
+import { parseContents } from "./segment_index.ts";
 import { contentsKey, dataFolder, dataObjectsOf, MAX_TRANSFER_BYTES, type Segment } from "./format.ts";
 import { removeUnused } from "./pruning.ts";
 

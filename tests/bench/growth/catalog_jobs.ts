@@ -8,7 +8,7 @@ import { Quotas } from "../../../src/access/quotas/quotas.ts";
 import { Users } from "../../../src/access/users/users.ts";
 import { updateUser } from "../../../src/admin/users.ts";
 import { usersFileIn } from "../../../src/broker/access.ts";
-import { SetCopy } from "../../../src/broker/catalog/set_copy.ts";
+import { SetReplica } from "../../../src/broker/catalog/set_replica.ts";
 import type { BrokerContext } from "../../../src/broker/context.ts";
 import { Groups } from "../../../src/broker/groups/groups.ts";
 import { groupCopier, topicCopier } from "../../../src/broker/replication/tables/definition_copy.ts";
@@ -60,7 +60,7 @@ function openMember(site: Site, folder: string, brokerName: string) {
   const users = new Users(usersFileIn(site.files, join(place.directory, "users.json")));
   const quotas = new Quotas(site.clock, () => false);
   const context = { ...place, settings, onStop() {} } as unknown as BrokerContext;
-  const copy = new SetCopy(context, {
+  const copy = new SetReplica(context, {
     topics,
     groups,
     users,

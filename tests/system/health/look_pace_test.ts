@@ -18,7 +18,7 @@ test("one slow look does not leave the tools with old findings; several make it 
         return [];
       },
     },
-    diagnostics: { decisions: { update() {} }, standstills: { forgetUnseen() {} }, protocols: new Map() },
+    diagnostics: { decisions: { update() {} }, stalls: { forgetUnseen() {} }, protocols: new Map() },
     settings: () => ({ groupStallMs: 1000 }),
     retentionMs: () => Infinity,
     isCopy: () => false,

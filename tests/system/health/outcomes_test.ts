@@ -7,7 +7,7 @@ import { setTimeout } from "node:timers/promises";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { ConsumerOptions } from "../../../src/client/consumer.ts";
 import { decodeBrokerHealth } from "../../../src/protocol/bodies/broker_health.ts";
-import { STANDSTILL_MS } from "../../../src/protocol/bodies/group_status.ts";
+import { STALL_MS } from "../../../src/protocol/bodies/group_status.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
@@ -304,8 +304,8 @@ healthy(
 test("a group's page shows its other findings beside the message that holds it up", () =>
   Site.with(async (site) => {
     const broker = await site.place("broker-a", IMPATIENT, ...GRPC);
-    // The page names the message only after a standstill, so the delivery happens in the past.
-    broker.shiftMs = -STANDSTILL_MS;
+    // The page names the message only after a stall, so the delivery happens in the past.
+    broker.shiftMs = -STALL_MS;
     const client = site.grpc(await broker.start());
     await site.topic("orders", 3);
     await client.join("orders", "billing");

@@ -19,12 +19,12 @@ export type PerSet<T = number> = Readonly<Record<SetName, T>>;
 
 /** In `shop-orders`. `shop-billing` has consumed none of them, and `shop-audit` all. */
 export const ORDERS: PerSet = { "broker-a": 3, "broker-b": 4 };
-/** In `shop-parcels`. `shop-packer` holds them all. */
-export const PARCELS: PerSet = { "broker-a": 1, "broker-b": 2 };
+/** In `shop-bundles`. `shop-packer` holds them all. */
+export const BUNDLES: PerSet = { "broker-a": 1, "broker-b": 2 };
 /** Of `shop-mailer`, from `shop-mails`. */
 export const DEAD_LETTERS: PerSet = { "broker-a": 2, "broker-b": 1 };
 
-export const TOPICS = ["orders", "parcels", "mails", "sensors", "reminders", "payments"].map((name) =>
+export const TOPICS = ["orders", "bundles", "mails", "sensors", "reminders", "payments"].map((name) =>
   `shop-${name}`
 );
 export const GROUPS = ["billing", "audit", "packer", "mailer", "meters"].map((name) => `shop-${name}`);
@@ -174,7 +174,7 @@ export class Shop {
 
   async #store(): Promise<void> {
     const { producer } = this;
-    for (const topic of ["shop-orders", "shop-parcels", "shop-mails", "shop-sensors", "bank-ledger"]) {
+    for (const topic of ["shop-orders", "shop-bundles", "shop-mails", "shop-sensors", "bank-ledger"]) {
       await this.admin(`topic create ${topic} --queues 1`);
     }
     await this.admin("topic create shop-reminders --queues 1 --type DELAY");
@@ -186,7 +186,7 @@ export class Shop {
     await this.admin("kv put regions north 7");
 
     this.orders = await this.send("shop-orders", ORDERS);
-    await this.send("shop-parcels", PARCELS);
+    await this.send("shop-bundles", BUNDLES);
     await this.send("shop-mails", DEAD_LETTERS);
     await this.admin("message send bank-ledger secret --key entry-1 --broker broker-a");
     await this.admin("offset reset shop-billing shop-orders --to earliest --yes");
@@ -229,7 +229,7 @@ export class Shop {
 
   async #connect(): Promise<void> {
     const { production, team } = this;
-    await this.hold("shop-packer", "shop-parcels", PARCELS["broker-a"] + PARCELS["broker-b"]);
+    await this.hold("shop-packer", "shop-bundles", BUNDLES["broker-a"] + BUNDLES["broker-b"]);
 
     let auditedCount = 0;
     const audit = new Consumer({

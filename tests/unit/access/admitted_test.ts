@@ -7,7 +7,7 @@ import { onGroup, onTopic, OPEN_ACCESS } from "../../../src/access/access.ts";
 import { Admission } from "../../../src/access/admission.ts";
 import { AccessControl } from "../../../src/access/control.ts";
 import { anyUser, needsTable, userNeeds } from "../../../src/access/gate/needs.ts";
-import { listing } from "../../../src/access/gate/sight.ts";
+import { listing } from "../../../src/access/gate/visibility.ts";
 import { openAccess } from "../../../src/access/open.ts";
 import { isSamePassword, passwordWeakness } from "../../../src/access/passwords.ts";
 import { Quotas } from "../../../src/access/quotas/quotas.ts";
@@ -20,7 +20,7 @@ import type { Fields } from "../../../src/protocol/header.ts";
 import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
-import { PARTIAL_FIELD } from "../../../src/protocol/sight.ts";
+import { PARTIAL_FIELD } from "../../../src/protocol/visibility.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
 import { logged } from "../../harness/logged.ts";
@@ -109,7 +109,7 @@ test("a listing shows a team its own names and says so, and shows the whole clus
   const seenBy = (user: string, listing: OutgoingRequest = LISTING) => {
     const { request, connection } = admitted(user, listing);
     request.respond({ code: 0, fields: { count: "1" } });
-    const { showsTopic, showsGroup, showsUser } = request.sight;
+    const { showsTopic, showsGroup, showsUser } = request.visibility;
     const shown = [
       ...["T", "U"].filter(showsTopic),
       ...["G", "H"].filter(showsGroup),
@@ -139,7 +139,8 @@ test("a white-listed listing is whole, with or without a signature", () => {
   const list = [`${GET_ALL_TOPIC_CONFIG}`];
   for (const [user, authenticationWhitelist] of [[undefined, list], ["team", []]] as const) {
     assert.ok(
-      opened({ authenticationWhitelist, authorizationWhitelist: list }).admitted(user, LISTING).request.sight
+      opened({ authenticationWhitelist, authorizationWhitelist: list }).admitted(user, LISTING).request
+        .visibility
         .isWhole,
     );
   }

@@ -10,7 +10,7 @@ import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
 import { allow, CLOSED, pull, send, signed, withBroker } from "./closed_broker.ts";
 
-test("only a super user reaches the parcels in a name server's KV table", () => {
+test("only a super user reaches the bundles in a name server's KV table", () => {
   for (const name of ["GET_KV_CONFIG", "GET_KVLIST_BY_NAMESPACE", "PUT_KV_CONFIG", "DELETE_KV_CONFIG"]) {
     const needsOf = nameServerNeeds().get(RequestCode[name])!;
     assert.deepEqual(needsOf({ namespace: "RMQ_DEPLOYMENT" }, null), [SUPER_USER], name);

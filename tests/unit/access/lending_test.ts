@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { type Lender, LentClient, Waivers } from "../../../src/access/lending.ts";
+import { DelegatingClient, type Lender, Waivers } from "../../../src/access/lending.ts";
 import { Dispatch } from "../../../src/remoting/dispatch.ts";
 import { RemotingServer } from "../../../src/remoting/server.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
@@ -54,7 +54,7 @@ test("a lent client signs only while access control is open and vouches for its 
   );
   const server = await RemotingServer.listen({ dispatch, host: "127.0.0.1", port: 0 });
   let lender: Lender | undefined;
-  const client = new LentClient("mqtt", () => lender, {
+  const client = new DelegatingClient("mqtt", () => lender, {
     credentials: { accessKey: "inner", secretKey: "secret" },
   });
   for (const port of [undefined, "grpc", "mqtt"]) {

@@ -14,10 +14,10 @@ import { brokerNeeds, type MessageAt } from "../../../src/access/gate/broker_nee
 import { nameServerNeeds, type NeedsTable } from "../../../src/access/gate/needs.ts";
 import { KNOWN_VERSION_FIELD } from "../../../src/access/quotas/copy.ts";
 import type { Fields } from "../../../src/protocol/header.ts";
-import { PARCELS_NAMESPACE } from "../../../src/protocol/headers/name_server.ts";
+import { CONFIG_BUNDLES_NAMESPACE } from "../../../src/protocol/headers/name_server.ts";
 import { mqttGroupOf } from "../../../src/protocol/mqtt_groups.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
-import { PARTIAL_FIELD } from "../../../src/protocol/sight.ts";
+import { PARTIAL_FIELD } from "../../../src/protocol/visibility.ts";
 
 test("a retry topic stands for its group, and sending to it is part of consuming", () => {
   assert.deepEqual(onTopic("%RETRY%G", "Pub", "Get"), onGroup("G", "Sub", "Get"));
@@ -277,7 +277,7 @@ test("lists in a body, and fields that change a request's kind, are all checked"
   assert.equal(needed(BROKER, "UPDATE_BROKER_CONFIG", {}, "brokerPermission=6"), "Update Cluster:c");
   assert.equal(
     needed(nameServerNeeds(), "GET_KV_CONFIG GET_KVLIST_BY_NAMESPACE PUT_KV_CONFIG DELETE_KV_CONFIG", {
-      namespace: PARCELS_NAMESPACE,
+      namespace: CONFIG_BUNDLES_NAMESPACE,
     }),
     "super",
   );

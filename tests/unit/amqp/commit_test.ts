@@ -35,12 +35,12 @@ async function run(topics: string[], sources: string[], answers: Record<string, 
   const context = { cluster, counts: noCounts(), settings: () => ({ address: "a" }) } as unknown as Context;
   const sender = new SessionSender(context);
   const draft = { body: new Uint8Array(bodyBytes), properties: "", bornTimestampMs: 0 };
-  const fates = sources.map(() => "kept");
+  const outcomes = sources.map(() => "kept");
   const retirements = sources.map((address, at) => {
     const feed = {
       receiptOf: () => ({ address, group: "g", physicalOffset: at, storeTimestampMs: 0 }),
-      settle: async () => void (fates[at] = "acknowledged"),
-      forget: () => fates[at] = "forgotten",
+      settle: async () => void (outcomes[at] = "acknowledged"),
+      forget: () => outcomes[at] = "forgotten",
     };
     return [{ feed } as unknown as UnsettledMessage, "accepted"] as const;
   });
@@ -48,7 +48,7 @@ async function run(topics: string[], sources: string[], answers: Record<string, 
     () => context.counts.commits.true === 1 ? "atomic" : "in steps",
     (error) => error instanceof InDoubtError ? "in doubt" : "rolled back",
   );
-  return [outcome, events.join("; "), ...fates];
+  return [outcome, events.join("; "), ...outcomes];
 }
 
 test("a commit goes to the master that can take all of it", async () => {

@@ -123,32 +123,35 @@ catalogTest(
   },
 );
 
-for (const fate of ["restored", "emptied"]) {
-  catalogTest(`a deleted user stays refused after the home is ${fate}, also at proxies`, async (cluster) => {
-    const { a, b, rmq } = cluster;
-    await cluster.createUser("alice");
-    await cluster.createUser("bob");
-    const restore = await cluster.snapshot(a);
-    await cluster.settled();
-    await rmq.ok("user", "delete", "alice", "--yes");
-    await a.stop();
-    if (fate === "restored") restore();
-    else a.loseStore();
-    await cluster.start(a);
-    await eventually(async () => (await cluster.status(a)).state === "frozen");
-    assert.equal(await cluster.codeFor("alice", a), SERVICE_NOT_AVAILABLE);
-    assert.equal(await cluster.codeFor("alice", b), NO_PERMISSION);
-    assert.equal(await statusAtProxy(cluster, "alice"), "deleted");
-    assert.match(await rmq.fails("catalog", "adopt", "--yes"), /frozen.*--from: .*broker-b \(change \d+\)/);
+for (const outcome of ["restored", "emptied"]) {
+  catalogTest(
+    `a deleted user stays refused after the home is ${outcome}, also at proxies`,
+    async (cluster) => {
+      const { a, b, rmq } = cluster;
+      await cluster.createUser("alice");
+      await cluster.createUser("bob");
+      const restore = await cluster.snapshot(a);
+      await cluster.settled();
+      await rmq.ok("user", "delete", "alice", "--yes");
+      await a.stop();
+      if (outcome === "restored") restore();
+      else a.loseStore();
+      await cluster.start(a);
+      await eventually(async () => (await cluster.status(a)).state === "frozen");
+      assert.equal(await cluster.codeFor("alice", a), SERVICE_NOT_AVAILABLE);
+      assert.equal(await cluster.codeFor("alice", b), NO_PERMISSION);
+      assert.equal(await statusAtProxy(cluster, "alice"), "deleted");
+      assert.match(await rmq.fails("catalog", "adopt", "--yes"), /frozen.*--from: .*broker-b \(change \d+\)/);
 
-    await rmq.json("catalog", "adopt", "--from", "broker-b", "--yes");
-    await cluster.settled();
-    assert.deepEqual([await cluster.codeFor("alice", a), await cluster.codeFor("bob", a)], [
-      NO_PERMISSION,
-      SUCCESS,
-    ]);
-    await rmq.ok("user", "delete", "bob", "--yes");
-  });
+      await rmq.json("catalog", "adopt", "--from", "broker-b", "--yes");
+      await cluster.settled();
+      assert.deepEqual([await cluster.codeFor("alice", a), await cluster.codeFor("bob", a)], [
+        NO_PERMISSION,
+        SUCCESS,
+      ]);
+      await rmq.ok("user", "delete", "bob", "--yes");
+    },
+  );
 }
 
 catalogTest("a home from a backup is frozen before any follower asks", async (cluster) => {

@@ -204,11 +204,11 @@ describe("no election follows from", () => {
     },
     "an engine that returns to the only controller that lost the master": async (group) => {
       group.brokers[0].reaches = [1, 2];
-      group.fate = () => LOST;
+      group.outcome = () => LOST;
       await group.pass(20_000);
-      group.fate = (controller) => controller === 0 ? {} : LOST;
+      group.outcome = (controller) => controller === 0 ? {} : LOST;
       while (group.controllers[0].status.problem !== undefined) await group.pass(250);
-      group.fate = () => ({});
+      group.outcome = () => ({});
     },
     "new controllers that the master finds last": async (group) => {
       for (const index of [0, 1, 2]) {
@@ -232,7 +232,7 @@ describe("no election follows from", () => {
 test("calm sets are seldom read, and a master's death ends the calm at once", async () => {
   const group = await Group.running();
   let readCount = 0;
-  group.fate = (_, operation) => {
+  group.outcome = (_, operation) => {
     if (operation === "read") readCount++;
     return {};
   };
@@ -284,19 +284,20 @@ test("a master that died while no controller ran is replaced", async () => {
 test("a late report can't keep a dead master alive", async () => {
   const group = await Group.running(2, 2);
   // Controller 1 reports the master as heard; that write arrives after the report of its death.
-  group.fate = (controller, operation) => controller === 1 && operation === "put" ? { requestMs: 4000 } : {};
+  group.outcome = (controller, operation) =>
+    controller === 1 && operation === "put" ? { requestMs: 4000 } : {};
   await group.join();
-  group.fate = (_, operation) => operation === "swap" ? LOST : {};
+  group.outcome = (_, operation) => operation === "swap" ? LOST : {};
   group.brokers[0].kill();
   await group.pass(5000);
-  group.fate = (controller, operation) => controller === 1 && operation === "swap" ? LOST : {};
+  group.outcome = (controller, operation) => controller === 1 && operation === "swap" ? LOST : {};
   await group.pass(8000);
   assert.equal(group.record.master, 2);
 });
 
 test("members are told even if the answer to the deciding write is lost", async () => {
   const group = await Group.running();
-  group.fate = (_, operation) => operation === "swap" ? { answerMs: Infinity } : {};
+  group.outcome = (_, operation) => operation === "swap" ? { answerMs: Infinity } : {};
   group.brokers[0].kill();
   await group.pass(3500);
   assert.deepEqual(group.state, [2, 2, [2]]);

@@ -11,7 +11,7 @@ import type { MemberHeartbeat } from "../../../src/protocol/headers/controller.t
 import type { Command } from "../../../src/remoting/command.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../harness/memory_connection.ts";
-import { type Fate, MemoryEngine } from "../../harness/memory_engine.ts";
+import { MemoryEngine, type Outcome } from "../../harness/memory_engine.ts";
 
 export const SET = { clusterName: "C", brokerName: "a" };
 
@@ -21,7 +21,7 @@ export class Group {
   readonly controllers: Controller[];
   readonly brokers: Broker[] = [];
   readonly notices: { address: string; state: SetState }[] = [];
-  fate: (controller: number, operation: keyof Engine) => Fate = () => ({});
+  outcome: (controller: number, operation: keyof Engine) => Outcome = () => ({});
   /** They answer no request of a controller. */
   areBrokersDeaf = false;
   registeredMaster: ClaimedEpochs["master"];
@@ -43,7 +43,7 @@ export class Group {
 
   open(index: number): Controller {
     return new Controller({
-      engine: this.engine.connect((operation) => this.fate(index, operation)),
+      engine: this.engine.connect((operation) => this.outcome(index, operation)),
       clock: this.clock,
       address: `c${index}:9878`,
       group: "rmq",

@@ -64,7 +64,7 @@ test("a master that sends but does not receive can't drop its slaves", async () 
 
 test("a change whose outcome is unknown is not reported as refused", async () => {
   const group = await Group.running();
-  group.fate = (_, operation) => operation === "swap" ? { requestMs: 4000 } : {};
+  group.outcome = (_, operation) => operation === "swap" ? { requestMs: 4000 } : {};
   await Promise.all([assert.rejects(group.alter(1), { code: 1 }), group.pass(5000)]);
   assert.deepEqual(group.record.inSync, [1]);
 });

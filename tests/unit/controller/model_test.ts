@@ -26,7 +26,7 @@ test("in any order of requests and faults, epochs only grow and only in-sync mem
     const history = [group.record];
     group.engine.onSwap = (_, value) => history.push(parseRecord("a", value));
     const delays = [...Array(20).fill(0), 10, 10, 100, 300, 1000, 5000, Infinity];
-    group.fate = () => ({ requestMs: pick(delays), answerMs: pick(delays) });
+    group.outcome = () => ({ requestMs: pick(delays), answerMs: pick(delays) });
     const granted: SetRecord[] = [];
     for (let step = 0; step < 150; step++) {
       const broker = pick(group.brokers);
@@ -50,7 +50,7 @@ test("in any order of requests and faults, epochs only grow and only in-sync mem
       Promise.resolve(action()).catch(() => {});
       await group.pass(pick([0, 0, 250, 1000]));
     }
-    group.fate = () => ({});
+    group.outcome = () => ({});
     for (const broker of group.brokers) broker.resume();
     await group.pass(12_000);
     assert.notEqual(group.record.master, undefined, `seed ${seed}: no master in the end`);

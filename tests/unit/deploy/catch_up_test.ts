@@ -16,7 +16,7 @@ const CREDENTIALS = 'innerClientAuthenticationCredentials={"accessKey":"inner","
 const NAME_SERVERS = "a:9876;b:9876;c:9876";
 const BROKER = { "broker-a.properties": `namesrvAddr=${NAME_SERVERS}\n${CREDENTIALS}` };
 
-/** @param revisionAt that of the parcel at a name server; undefined if it has none. Throws if it is down. */
+/** @param revisionAt that of the bundle at a name server; undefined if it has none. Throws if it is down. */
 async function catchUp(
   folder: Folder,
   files: Record<string, string>,
@@ -49,7 +49,7 @@ function down(host: string): never {
 }
 
 test(
-  "the latest parcel of any name server counts, and one that is down does not matter",
+  "the latest bundle of any name server counts, and one that is down does not matter",
   inFolder(async (folder) => {
     const { out, closed } = await catchUp(folder, BROKER, (host) => ({ a: 4, b: 5 })[host] ?? down(host));
     assert.equal(out, "Took the files of revision 5.\n");

@@ -140,9 +140,9 @@ onDeployed("a server that runs and does not serve gets its new files at once", a
   assert.deepEqual([progress[0], progress.at(-1)], ["Waiting: broker-a on c: it is catching up", ""]);
 });
 
-onDeployed("a host that is down gets a parcel, which it takes at boot", async (world) => {
-  const { parcels } = world.servers;
-  const holders = () => HOSTS.map((host) => [...parcels.get(host)!.keys()]);
+onDeployed("a host that is down gets a bundle, which it takes at boot", async (world) => {
+  const { bundles } = world.servers;
+  const holders = () => HOSTS.map((host) => [...bundles.get(host)!.keys()]);
   setHours(world, 100);
   world.machine("a").isUp = false;
   const { err } = await world.ok("deploy");
@@ -181,7 +181,7 @@ onDeployed("a host that is down gets a parcel, which it takes at boot", async (w
   assert.equal(
     revisionOn(world, "b").number,
     3,
-    "the host may have taken the parcel, and certificates may differ",
+    "the host may have taken the bundle, and certificates may differ",
   );
   world.machine("a").isUp = true;
   await world.ok("deploy");

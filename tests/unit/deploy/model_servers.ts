@@ -32,8 +32,8 @@ export const json = (value: unknown): Answer => ({ body: new TextEncoder().encod
 export class ModelServers {
   /** Passwords by user, of each set and of each `namesrv on HOST`. */
   readonly users = new Map<string, Map<string, string>>();
-  /** The parcels at each name server, by the host that they are for. */
-  readonly parcels = new Map<string, Map<string, string>>();
+  /** The bundles at each name server, by the host that they are for. */
+  readonly bundles = new Map<string, Map<string, string>>();
   readonly sets = new Map<string, ModelSet>();
   /** The addresses that name servers were told to forget. */
   readonly forgotten = new Set<string>();
@@ -60,7 +60,7 @@ export class ModelServers {
     const inner = jsonSetting(configuration, "innerClientAuthenticationCredentials")!;
     if (!users.has(admin.username)) users.set(admin.username, admin.password);
     users.set(inner.accessKey, inner.secretKey);
-    if (set === undefined) return void this.parcels.set(host, this.parcels.get(host) ?? new Map());
+    if (set === undefined) return void this.bundles.set(host, this.bundles.get(host) ?? new Map());
     if (!this.sets.has(name)) this.sets.set(name, { port: `${set.port}`, master: host, members: new Map() });
     const { members } = this.sets.get(name)!;
     if (![...members.values()].includes(host)) members.set(Math.max(0, ...members.keys()) + 1, host);
@@ -100,7 +100,7 @@ export class ModelServers {
   }
 
   #nameServerAnswer(address: string, host: string, { code, fields = {}, body }: Request): Answer | undefined {
-    const parcels = this.parcels.get(host)!;
+    const bundles = this.bundles.get(host)!;
     switch (code) {
       case RequestCode.GET_BROKER_CLUSTER_INFO:
         return json(this.#clusterInfo(address));
@@ -108,16 +108,16 @@ export class ModelServers {
         this.forgotten.add(fields.brokerAddr);
         return {};
       case RequestCode.GET_KVLIST_BY_NAMESPACE:
-        return json({ table: Object.fromEntries(parcels) });
+        return json({ table: Object.fromEntries(bundles) });
       case RequestCode.GET_KV_CONFIG:
-        return parcels.has(fields.key)
-          ? { fields: { value: parcels.get(fields.key)! } }
+        return bundles.has(fields.key)
+          ? { fields: { value: bundles.get(fields.key)! } }
           : { code: ResponseCode.QUERY_NOT_FOUND };
       case RequestCode.PUT_KV_CONFIG:
-        parcels.set(fields.key, fields.value);
+        bundles.set(fields.key, fields.value);
         return {};
       case RequestCode.DELETE_KV_CONFIG:
-        parcels.delete(fields.key);
+        bundles.delete(fields.key);
         return {};
       case RequestCode.CONTROLLER_GET_METADATA_INFO:
         return { fields: { isLeader: "true", controllerLeaderAddress: address } };

@@ -2,7 +2,7 @@
 /** Which servers get the cluster's users, and from where. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WHOLE_CLUSTER } from "../../../src/deploy/ailments.ts";
+import { WHOLE_CLUSTER } from "../../../src/deploy/server_problems.ts";
 import type { BrokerSet } from "../../../src/deploy/description.ts";
 import { markOf } from "../../../src/deploy/host_state.ts";
 import { copyUsers, planUserCopy, userKeepers } from "../../../src/deploy/new_users.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { asAdministrator } from "../../../src/deploy/administrator.ts";
-import { type Scope, WHOLE_CLUSTER } from "../../../src/deploy/ailments.ts";
+import { type Scope, WHOLE_CLUSTER } from "../../../src/deploy/server_problems.ts";
 import { describedIn } from "../../../src/deploy/deployment.ts";
 import { RunningCluster } from "../../../src/deploy/readiness.ts";
 import { titleOf } from "../../../src/deploy/servers.ts";
@@ -29,8 +29,8 @@ function withRunning<T>(
   );
 }
 
-async function ailments(world: World, scope?: Partial<Scope>): Promise<string[]> {
-  return (await withRunning(world, (running) => running.ailments(), scope))
+async function problems(world: World, scope?: Partial<Scope>): Promise<string[]> {
+  return (await withRunning(world, (running) => running.problems(), scope))
     .map(({ server, reason, isSilent }) => `${titleOf(server)}: ${isSilent ? "silent" : reason}`);
 }
 
@@ -38,23 +38,23 @@ const obstruct = ({ servers }: World, address: string, cause: string) =>
   servers.override(address, RequestCode.GET_BROKER_HEALTH, { body: { obstacle: { cause, text: cause } } });
 
 onDeployed("causes come before effects, and a host that is left out does not count", async (world) => {
-  assert.deepEqual(await ailments(world), []);
+  assert.deepEqual(await problems(world), []);
   world.machine("c").isUp = false;
-  assert.deepEqual(await ailments(world), [
+  assert.deepEqual(await problems(world), [
     "etcd on c: silent",
     "namesrv on c: silent",
     "broker-a on c: silent",
   ]);
-  assert.deepEqual(await ailments(world, { absent: ["c"] }), []);
-  assert.deepEqual(await ailments(world, { absent: HOSTS }), []);
+  assert.deepEqual(await problems(world, { absent: ["c"] }), []);
+  assert.deepEqual(await problems(world, { absent: HOSTS }), []);
   world.servers.override("b:9878", RequestCode.CONTROLLER_GET_METADATA_INFO, {
     fields: { isLeader: "false", problem: "no etcd" },
   });
-  assert.deepEqual(await ailments(world, { absent: ["c"] }), [
+  assert.deepEqual(await problems(world, { absent: ["c"] }), [
     "namesrv on b: its controller is not ready: no etcd",
   ]);
   for (const host of HOSTS) world.machine(host).running.delete("namesrv");
-  assert.deepEqual((await ailments(world)).slice(4), [
+  assert.deepEqual((await problems(world)).slice(4), [
     "broker-a on c: silent",
     "broker-a on a: silent",
     "broker-a on b: silent",
@@ -65,12 +65,12 @@ onDeployed("a member serves only if the controllers and its master have it in sy
   const { servers } = world;
   servers.replicaChanges.set("b", { alive: false }).set("c", { brokerAddress: "c:10921" });
   assert.deepEqual(
-    await ailments(world),
+    await problems(world),
     ["b", "c"].map((host) => `broker-a on ${host}: it sends no heartbeats`),
   );
   servers.replicaChanges.clear();
   servers.replicaChanges.set("a", { brokerAddress: "gone:10911" });
-  assert.equal((await ailments(world))[1], "broker-a on b: the set has no master on its hosts");
+  assert.equal((await problems(world))[1], "broker-a on b: the set has no master on its hosts");
   await assert.rejects(
     withRunning(world, (running) => running.untilMaster(SET)),
     /broker-a has no master on its hosts/,
@@ -83,13 +83,13 @@ onDeployed("a member serves only if the controllers and its master have it in sy
   ) {
     servers.override("a:10911", RequestCode.GET_BROKER_HA_STATUS, { body });
     assert.deepEqual(
-      await ailments(world),
+      await problems(world),
       ["b", "c"].map((host) => `broker-a on ${host}: a slave of the set is not in sync`),
     );
   }
-  assert.deepEqual(await ailments(world, { absent: ["b", "c"] }), []);
+  assert.deepEqual(await problems(world, { absent: ["b", "c"] }), []);
   servers.sets.clear();
-  assert.equal((await ailments(world))[0], "broker-a on a: the controllers don't list it");
+  assert.equal((await problems(world))[0], "broker-a on a: the controllers don't list it");
   await assert.rejects(
     withRunning(world, (running) => running.masterOf(SET)),
     /has not registered with the controllers/,
@@ -102,10 +102,10 @@ onDeployed("a broker must be registered in its role with each name server that i
       body: { brokerAddrTable: { "broker-a": { brokerName: "broker-a", brokerAddrs } } },
     });
   register("b", { 1: "a:10911", 2: "b:10911", 3: "c:10911" });
-  assert.deepEqual(await ailments(world), ["namesrv on b: broker-a on a has not registered"]);
-  assert.deepEqual(await ailments(world, { knows: (_, host) => host !== "b" }), []);
+  assert.deepEqual(await problems(world), ["namesrv on b: broker-a on a has not registered"]);
+  assert.deepEqual(await problems(world, { knows: (_, host) => host !== "b" }), []);
   for (const host of HOSTS) register(host, { 0: "a:10911", 2: "b:10911" });
-  assert.deepEqual(await ailments(world), [
+  assert.deepEqual(await problems(world), [
     ...HOSTS.map((host) => `namesrv on ${host}: broker-a on c has not registered`),
     "broker-a on c: it has not registered",
   ]);
@@ -115,17 +115,17 @@ onDeployed("too few slaves and a lost lease hold up a change, and a full disk do
   const found = [];
   for (const cause of ["tooFewSlaves", "accessLease", "diskFull"]) {
     obstruct(world, "a:10911", cause);
-    found.push(await ailments(world, { absent: ["c"] }));
+    found.push(await problems(world, { absent: ["c"] }));
   }
   assert.deepEqual(found, [["broker-a on a: tooFewSlaves"], ["broker-a on a: accessLease"], []]);
 });
 
 onDeployed("a classic master may lack a slave whose host is down", async (world) => {
   obstruct(world, "a:10911", "tooFewSlaves");
-  assert.deepEqual([await ailments(world), await ailments(world, { absent: ["b"] })], [[
+  assert.deepEqual([await problems(world), await problems(world, { absent: ["b"] })], [[
     "broker-a on a: tooFewSlaves",
   ], []]);
-  assert.deepEqual(await ailments(world, { absent: ["a"] }), []);
+  assert.deepEqual(await problems(world, { absent: ["a"] }), []);
   world.machine("b").running.delete("broker-a");
   await withRunning(world, async (running) => {
     await running.untilSlave(SET, ["a"]);
@@ -167,13 +167,13 @@ onDeployed(
     state("b:9876", { state: "waiting" });
     state("b:10911", { state: "current", problem: "no answer" });
     const ofBroker = "broker-a on b: it lacks the catalog: no answer";
-    assert.deepEqual(await ailments(world), ["namesrv on b: it lacks the catalog: copying", ofBroker]);
+    assert.deepEqual(await problems(world), ["namesrv on b: it lacks the catalog: copying", ofBroker]);
     assert.deepEqual(
-      await ailments(world, { knows: (member, host) => member.host !== "c" || host !== "b" }),
+      await problems(world, { knows: (member, host) => member.host !== "c" || host !== "b" }),
       [ofBroker],
     );
     world.machine("c").running.delete("etcd");
-    assert.deepEqual(await ailments(world), ["etcd on c: silent"]);
+    assert.deepEqual(await problems(world), ["etcd on c: silent"]);
   },
 );
 

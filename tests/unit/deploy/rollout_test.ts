@@ -2,7 +2,7 @@
 /** Rolling restarts and repairs, on a model of a cluster whose servers take a while to serve again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Ailment } from "../../../src/deploy/ailments.ts";
+import type { ServerProblem } from "../../../src/deploy/server_problems.ts";
 import { RunningCluster } from "../../../src/deploy/readiness.ts";
 import { Repairs } from "../../../src/deploy/repairs.ts";
 import { Rollout } from "../../../src/deploy/rollout.ts";
@@ -20,7 +20,7 @@ class Model extends RunningCluster {
   /** The server that does not start with its new files. */
   failing: Server | undefined;
   #master = "a";
-  #ailing: Server[] = [];
+  #unhealthy: Server[] = [];
   #hasLooked = false;
 
   /** By host: the successive answers to how long ago it stopped being master. */
@@ -37,10 +37,10 @@ class Model extends RunningCluster {
     this.rollout = new Rollout(this, fleet as never);
   }
 
-  override async ailments(): Promise<Ailment[]> {
-    if (this.#hasLooked) this.#ailing = [];
+  override async problems(): Promise<ServerProblem[]> {
+    if (this.#hasLooked) this.#unhealthy = [];
     this.#hasLooked = true;
-    return this.#ailing.map((server) => ({ server, reason: "it is catching up", isSilent: false }));
+    return this.#unhealthy.map((server) => ({ server, reason: "it is catching up", isSilent: false }));
   }
 
   override async masterOf(): Promise<string> {
@@ -59,12 +59,12 @@ class Model extends RunningCluster {
   #restart(server: Server): void {
     this.events.push(`restart ${titleOf(server)}${this.#meanwhile()}`);
     if (server === this.failing) throw new Error("it does not start");
-    this.#ailing.push(server);
+    this.#unhealthy.push(server);
     this.#hasLooked = false;
   }
 
   #meanwhile(): string {
-    return this.#ailing.map((server) => ` while ${titleOf(server)} does not serve`).join("");
+    return this.#unhealthy.map((server) => ` while ${titleOf(server)} does not serve`).join("");
   }
 }
 
@@ -107,11 +107,11 @@ test("a server that fails with a change goes back, and no other one gets the cha
 });
 
 test("a server is repaired at once only if it certainly does not serve, and has had its time", () => {
-  const lasting = (ailing: Server[], isSilent: boolean, unproven: Server[] = []) => {
+  const lasting = (unhealthy: Server[], isSilent: boolean, unproven: Server[] = []) => {
     const repairs = new Repairs(servers, unproven, 10);
-    const ailments = ailing.map((server) => ({ server, reason: "", isSilent }));
-    assert.deepEqual(repairs.lasting(ailments, 0), []);
-    return repairs.lasting(ailments, 10);
+    const problems = unhealthy.map((server) => ({ server, reason: "", isSilent }));
+    assert.deepEqual(repairs.lasting(problems, 0), []);
+    return repairs.lasting(problems, 10);
   };
   assert.deepEqual(lasting(brokers, false), brokers);
   assert.deepEqual(lasting([brokers[1]], true), [brokers[1]]);
@@ -122,12 +122,12 @@ test("a server is repaired at once only if it certainly does not serve, and has 
 
 test("a server's time begins anew when it has served in between, and after a repair", () => {
   const repairs = new Repairs(servers, [], 10);
-  const ailments = [{ server: brokers[0], reason: "", isSilent: false }];
-  repairs.lasting(ailments, 0);
+  const problems = [{ server: brokers[0], reason: "", isSilent: false }];
+  repairs.lasting(problems, 0);
   repairs.lasting([], 5);
-  assert.deepEqual([10, 19, 20].map((nowMs) => repairs.lasting(ailments, nowMs).length), [0, 0, 1]);
+  assert.deepEqual([10, 19, 20].map((nowMs) => repairs.lasting(problems, nowMs).length), [0, 0, 1]);
   repairs.beginAnew();
-  assert.deepEqual([21, 31].map((nowMs) => repairs.lasting(ailments, nowMs).length), [0, 1]);
+  assert.deepEqual([21, 31].map((nowMs) => repairs.lasting(problems, nowMs).length), [0, 1]);
 });
 
 /** A cluster that is always whole. Each set begins with its master on its first host. */
@@ -138,7 +138,7 @@ function wholeCluster({ changes = {}, absent = [] as string[], pauseMs = 0, fail
   const stop = new AbortController();
   const masters = new Map(site.description.sets.map(({ name, hosts }) => [name, hosts[0]]));
   const running = new RunningCluster(site, undefined as never, 0, stop.signal, { absent, knows: () => true });
-  running.ailments = async () => [];
+  running.problems = async () => [];
   running.masterOf = async ({ name }) => masters.get(name);
   running.steppedDownAgoMs = async () => undefined;
   running.moveMaster = async ({ name }, host) =>

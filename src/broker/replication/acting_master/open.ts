@@ -34,7 +34,7 @@ interface AppendTargets extends Record<"delay" | "timers" | "pop", Target> {
 
 /** The local store, or other brokers if this is a slave that may act for its master. */
 export function appendTargets(
-  { settings, clock, lentClient, isSlave }: BrokerContext,
+  { settings, clock, delegatingClient, isSlave }: BrokerContext,
   store: MessageStore,
   durability: Durability,
   route: NameServers["route"],
@@ -45,7 +45,7 @@ export function appendTargets(
     return { delay: local, timers: local, pop: local };
   }
   const sender = new EscapeSender({
-    client: lentClient,
+    client: delegatingClient,
     routes: new EscapeRoutes({ clock, clusterName, brokerName, route }),
     reviveTopic: reviveTopicOf(clusterName),
     group: `InnerProducerGroup_${brokerName}_${brokerId}`,
@@ -117,7 +117,7 @@ export function openRole(parts: ActingParts, targets: AppendTargets): Role {
     endElsewhere: halves &&
       endElsewhere({
         store,
-        client: parts.lentClient,
+        client: parts.delegatingClient,
         isGenuine: (record) => store.isQueued(record),
         placeOf: (queueOffset) => halves.placeOf(queueOffset),
       }),

@@ -8,7 +8,7 @@ import { type Clock, sleep } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { AcceptCounts } from "../../../base/tls/accept_counts.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
-import { type Lender, LentClient } from "../../../access/lending.ts";
+import { DelegatingClient, type Lender } from "../../../access/lending.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
 import { RemotingServer, type RemotingServerOptions } from "../../../remoting/server.ts";
 import type { Network } from "../log_shipping/mod.ts";
@@ -91,7 +91,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   const newClient = () => new RemotingClient(clientOptions);
   /** The access control of the latest opening, which checks the sends that the relay forwards. */
   let lender: Lender | undefined;
-  const relayClient = new LentClient("remoting", () => lender, clientOptions);
+  const relayClient = new DelegatingClient("remoting", () => lender, clientOptions);
   const relay = new SendRelay({
     clock,
     client: relayClient,

@@ -13,7 +13,7 @@ export function openStaticTopics(
   const staticTopics = new StaticTopics({
     isSlave: context.isSlave,
     clock: context.clock,
-    client: context.lentClient,
+    client: context.delegatingClient,
     topics,
     route,
   });

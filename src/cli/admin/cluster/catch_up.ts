@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { describeError } from "../../../admin/checks/sentences.ts";
 import { Cluster } from "../../../admin/cluster.ts";
-import { PARCELS_NAMESPACE } from "../../../protocol/headers/name_server.ts";
+import { CONFIG_BUNDLES_NAMESPACE } from "../../../protocol/headers/name_server.ts";
 import { adminCommand } from "../command.ts";
 import { settingsIn } from "../../../deploy/host_state.ts";
-import { nameServerAt, takeParcel } from "../../../deploy/parcels.ts";
+import { nameServerAt, takeBundle } from "../../../deploy/config_bundles.ts";
 import { innerCredentialsIn } from "../../../deploy/refusals.ts";
 import { readIfPresent } from "../../../deploy/secrets.ts";
 
@@ -28,7 +28,7 @@ export const catchUpCommand = adminCommand({
   examples: [["cluster catch-up /etc/rmq/prod 10.0.0.3", "What that host does at boot"]],
   async run({ operands: [directory, host], out }) {
     const cluster = clusterOf(directory);
-    const revision = takeParcel(directory, await parcelsFor(cluster, host).finally(() => cluster.close()));
+    const revision = takeBundle(directory, await bundlesFor(cluster, host).finally(() => cluster.close()));
     await out.line(
       revision === undefined ? "Nothing was missed." : `Took the files of revision ${revision}.`,
     );
@@ -57,10 +57,12 @@ function clusterOf(directory: string): Cluster {
 }
 
 /** Asks all name servers, because one may have been down too. @throws Error if none answers */
-async function parcelsFor(cluster: Cluster, host: string): Promise<string[]> {
+async function bundlesFor(cluster: Cluster, host: string): Promise<string[]> {
   for (let attempt = 1;; attempt++) {
     const outcomes = await Promise.allSettled(
-      cluster.nameServers.map((address) => nameServerAt(cluster, address).getKv(PARCELS_NAMESPACE, host)),
+      cluster.nameServers.map((address) =>
+        nameServerAt(cluster, address).getKv(CONFIG_BUNDLES_NAMESPACE, host)
+      ),
     );
     const problems = outcomes.flatMap((one) => one.status === "rejected" ? describeError(one.reason) : []);
     if (problems.length < outcomes.length) {

@@ -4,7 +4,11 @@ import { rmqCommand } from "../../../base/text/command_line.ts";
 import { printable } from "../../../base/text/printable.ts";
 import { messageJson } from "../../../admin/messages/message_json.ts";
 import type { Located } from "../../../admin/messages/message_locating.ts";
-import { FATE_NAMES, fateDetailTexts, whereaboutsTexts } from "../../../admin/messages/whereabouts_text.ts";
+import {
+  deliveryDetailTexts,
+  STATUS_NAMES,
+  whereaboutsTexts,
+} from "../../../admin/messages/whereabouts_text.ts";
 import type { Output } from "../../command/output.ts";
 import { formatTime } from "../../command/text.ts";
 
@@ -19,7 +23,7 @@ export const WHEREABOUTS_JSON = `Each message also has these keys, as far as the
 
 export function locatedJson({ broker, message, whereabouts }: Located) {
   const { topic, state, dueMs, expiresMs, recalledMs, recallHandle, producerGroup, checkCount } = whereabouts;
-  const groups = whereabouts.groups.map(({ place: _, broker: __, ...fate }) => fate);
+  const groups = whereabouts.groups.map(({ place: _, broker: __, ...outcome }) => outcome);
   return {
     ...messageJson(message, broker),
     whereabouts: {
@@ -46,11 +50,11 @@ export async function showWhereabouts(
   await say(printable(whereaboutsTexts(whereabouts, broker, formatTime)[0]));
   if (recallHandle !== undefined) await say(`  ${rmqCommand`message recall ${messageId}`}`);
   const width = Math.max(0, ...groups.map(({ group }) => group.length));
-  for (const fate of groups) {
-    const [name] = FATE_NAMES[fate.state];
-    const [detail] = fateDetailTexts(fate, formatTime);
-    const shown = fate.state === "dead" ? out.colour(name, "red") : name;
-    await say(`  ${printable(fate.group).padEnd(width)}  ${shown}${detail && `: ${detail}`}`);
+  for (const outcome of groups) {
+    const [name] = STATUS_NAMES[outcome.state];
+    const [detail] = deliveryDetailTexts(outcome, formatTime);
+    const shown = outcome.state === "dead" ? out.colour(name, "red") : name;
+    await say(`  ${printable(outcome.group).padEnd(width)}  ${shown}${detail && `: ${detail}`}`);
   }
   if (hasMoreGroups) await say("  and more groups");
   if (state === "stored" && groups.length === 0) await say("  No group is known to consume it.");

@@ -2,7 +2,7 @@
 /** Commands about consumer groups, their offsets and their dead letters. */
 import assert from "node:assert/strict";
 import { eventually } from "../../../harness/until.ts";
-import { DEAD_LETTERS, GROUPS, ORDERS, PARCELS } from "../shop.ts";
+import { BUNDLES, DEAD_LETTERS, GROUPS, ORDERS } from "../shop.ts";
 import { type Cases, pluck, type Trial } from "../trial.ts";
 
 /** One setting of a group, on each set. */
@@ -34,7 +34,7 @@ export const GROUP_CASES: Cases = {
       return [ready, unacknowledged, dead];
     };
     assert.deepEqual(await countsOf("shop-billing"), [t.total(ORDERS), 0, 0]);
-    assert.deepEqual(await countsOf("shop-packer"), [0, t.total(PARCELS), 0]);
+    assert.deepEqual(await countsOf("shop-packer"), [0, t.total(BUNDLES), 0]);
     assert.deepEqual(await countsOf("shop-mailer"), [0, 0, t.total(DEAD_LETTERS)]);
     await t.findsNothing("group show shop-nobody", /does not exist/);
   },
@@ -57,7 +57,7 @@ export const GROUP_CASES: Cases = {
     const lags = groups.map(({ group, lag }) => `${group} ${lag}`).filter((text) =>
       !text.startsWith("rmq-bench")
     );
-    t.assertLists(lags, [`shop-billing ${t.total(ORDERS)}`, `shop-packer ${t.total(PARCELS)}`], [
+    t.assertLists(lags, [`shop-billing ${t.total(ORDERS)}`, `shop-packer ${t.total(BUNDLES)}`], [
       "bank-clerks 1",
     ]);
     const { lag, queues } = await t.query("group lag shop-billing");
@@ -66,8 +66,8 @@ export const GROUP_CASES: Cases = {
 
   async "group pending"(t) {
     const { count, messages } = await t.query("group pending shop-packer");
-    assert.equal(count, t.total(PARCELS));
-    assert.deepEqual(pluck(messages, "broker"), t.sets.flatMap((set) => Array(PARCELS[set]).fill(set)));
+    assert.equal(count, t.total(BUNDLES));
+    assert.deepEqual(pluck(messages, "broker"), t.sets.flatMap((set) => Array(BUNDLES[set]).fill(set)));
     await t.findsNothing("group pending shop-mailer", /has no pending/);
   },
 

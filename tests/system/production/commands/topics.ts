@@ -7,8 +7,9 @@ import { type Cases, pluck, type Trial } from "../trial.ts";
 
 const jsonLines = (text: string) => text.trimEnd().split("\n").map((line) => JSON.parse(line));
 
-const fatesOf = ({ whereabouts }) => whereabouts.groups.map(({ group, state }) => `${group} ${state}`);
-const ORDER_FATES = ["shop-audit acknowledged", "shop-billing waiting"];
+const deliveryStatesOf = ({ whereabouts }) =>
+  whereabouts.groups.map(({ group, state }) => `${group} ${state}`);
+const ORDER_OUTCOMES = ["shop-audit acknowledged", "shop-billing waiting"];
 
 export async function scheduledIn(t: Trial, topic: string): Promise<number> {
   return (await t.admin(`message scheduled ${topic}`)).messages.length;
@@ -101,7 +102,11 @@ export const TOPIC_CASES: Cases = {
     for (const set of t.sets) {
       for (const [rank, sent] of t.shop.orders[set].slice(0, 2).entries()) {
         const found = await t.query(`message get ${rank === 0 ? sent.offsetMessageId : sent.messageId}`);
-        assert.deepEqual([found.broker, found.body, fatesOf(found)], [set, `${set}-${rank}`, ORDER_FATES]);
+        assert.deepEqual([found.broker, found.body, deliveryStatesOf(found)], [
+          set,
+          `${set}-${rank}`,
+          ORDER_OUTCOMES,
+        ]);
       }
     }
     if (!t.isStopped) return;
@@ -111,8 +116,8 @@ export const TOPIC_CASES: Cases = {
 
   async "message find"(t) {
     const { messages } = await t.query("message find broker-a-0");
-    t.assertLists(pluck(messages, "topic"), ["shop-orders", "shop-parcels", "shop-mails"]);
-    assert.deepEqual(fatesOf(messages[0]), ORDER_FATES);
+    t.assertLists(pluck(messages, "topic"), ["shop-orders", "shop-bundles", "shop-mails"]);
+    assert.deepEqual(deliveryStatesOf(messages[0]), ORDER_OUTCOMES);
     assert.equal((await t.run("message find entry-1")).out.includes("secret"), !t.isTeam);
     await t.findsNothing("message find shop-orders broker-b-9", /never stored/);
   },

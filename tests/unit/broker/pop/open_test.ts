@@ -34,7 +34,7 @@ async function opened(nameServers: string[]) {
   const context = {
     ...parts,
     client,
-    lentClient: client,
+    delegatingClient: client,
     directory: "/store/config",
     isSlave: false,
     storeHost: hostAddress("10.1.2.3", 1),

@@ -10,7 +10,7 @@ import { Client as MqttClient, type ConnectOptions, KEPT } from "../../mqtt/clie
 import { Cluster } from "../../../../src/admin/cluster.ts";
 import { holdupOf } from "../../../../src/admin/groups/group_holdup.ts";
 import { groupStatus } from "../../../../src/admin/groups/group_status.ts";
-import { STANDSTILL_MS } from "../../../../src/protocol/bodies/group_status.ts";
+import { STALL_MS } from "../../../../src/protocol/bodies/group_status.ts";
 import { Rmq } from "./rmq.ts";
 
 export type OnCall = Awaited<ReturnType<typeof startOnCall>>;
@@ -37,13 +37,12 @@ export async function startOnCall(...pairs: string[]) {
     reaches: (group: string, wanted: number[]) =>
       eventually(async () => `${await counts(group)}` === `${wanted}`),
     /** The state of a message by group. */
-    async fates(id: string): Promise<Record<string, string>> {
+    async outcomes(id: string): Promise<Record<string, string>> {
       const { whereabouts } = await rmq.json("message", "get", id);
       return Object.fromEntries(whereabouts.groups.map(({ group, state }) => [group, state]));
     },
     /** What holds the group up if nothing changes for a while. */
-    holdupLater: async (group: string) =>
-      holdupOf(await groupStatus(cluster, group), Date.now() + STANDSTILL_MS),
+    holdupLater: async (group: string) => holdupOf(await groupStatus(cluster, group), Date.now() + STALL_MS),
 
     /** Creates a topic of one queue. Each body is also its message's key. @returns the message ids */
     async topic(topic: string, ...bodies: string[]): Promise<string[]> {

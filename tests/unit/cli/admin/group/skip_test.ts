@@ -87,7 +87,7 @@ describe("rmq group skip", () => {
     );
     await world.servers.restartBroker();
     assert.deepEqual([await world.counts("one"), await world.counts("other")], [[0, 2, 0, 0], [0, 3, 0, 0]]);
-    assert.deepEqual(await world.fates(id), { one: "skipped", other: "held" });
+    assert.deepEqual(await world.outcomes(id), { one: "skipped", other: "held" });
   });
 
   test("moves a pull consumer past the first message of its queue, and past no other", async () => {
@@ -147,7 +147,7 @@ describe("rmq group skip", () => {
       await world.rmq.ok(...skip(2));
       await world.servers.restartBroker();
       assert.deepEqual(await (await connect()).received(1), ["d"]);
-      assert.deepEqual(await world.fates(id), { [group]: "skipped" });
+      assert.deepEqual(await world.outcomes(id), { [group]: "skipped" });
     });
   }
 

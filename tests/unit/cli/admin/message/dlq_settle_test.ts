@@ -73,7 +73,7 @@ describe("settled dead letters", () => {
     ]]);
     assert.deepEqual(await states("first"), ["c dead"]);
     assert.deepEqual(await states("first", "--all"), ["a resent", "b dropped", "c dead"]);
-    assert.deepEqual([await world.fates(a), (await world.fates(b)).first], [{
+    assert.deepEqual([await world.outcomes(a), (await world.outcomes(b)).first], [{
       first: "resent",
       second: "dead",
     }, "dropped"]);

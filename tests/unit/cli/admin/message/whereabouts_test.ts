@@ -15,7 +15,7 @@ describe("where a message is", () => {
   let world: OnCall;
   const where = async (id: string) => (await world.rmq.json("message", "get", id)).whereabouts;
   const reaches = (id: string, group: string, state: string) =>
-    eventually(async () => (await world.fates(id))[group] === state);
+    eventually(async () => (await world.outcomes(id))[group] === state);
   const listed = async (state: string, topic: string, ...more: string[]) =>
     (await world.rmq.json("message", state, topic, ...more)).messages.map(({ body }) => body);
 
@@ -98,10 +98,10 @@ describe("where a message is", () => {
       );
       const client = world.grpc();
       await client.join(kind, group);
-      const fate = async () => (await where(id)).groups[0];
-      assert.deepEqual(await fate(), { group, state: "waiting", aheadCount: 1 });
+      const outcome = async () => (await where(id)).groups[0];
+      assert.deepEqual(await outcome(), { group, state: "waiting", aheadCount: 1 });
       await client.ack(group, (await client.next(kind, group, { batchSize: 1 }))[0]);
-      assert.deepEqual(await world.fates(first), { [group]: "acknowledged" });
+      assert.deepEqual(await world.outcomes(first), { [group]: "acknowledged" });
       const [message] = await client.next(kind, group);
       await client.code("changeInvisibleDuration", {
         ...leaseOf(group, message),
@@ -109,18 +109,18 @@ describe("where a message is", () => {
       });
       await reaches(id, group, "retrying");
       const [again] = await client.next(kind, group);
-      const { state, client: holder, attempts, untilMs } = await fate();
+      const { state, client: holder, attempts, untilMs } = await outcome();
       assert.deepEqual([state, holder, attempts, untilMs > Date.now()], ["held", client.id, 2, true]);
       assert.match(
         await world.rmq.ok("message", "get", id),
         /held: by \S+, until .* \(in \d+ min\), attempt 2/,
       );
       await client.code("forwardMessageToDeadLetterQueue", { ...leaseOf(group, again), messageId: id });
-      assert.equal((await fate()).state, "dead");
+      assert.equal((await outcome()).state, "dead");
       const letter = await world.rmq.json("message", "at", `%DLQ%${group}`, "0", "0");
       assert.deepEqual([letter.whereabouts.topic, letter.whereabouts.groups[0].state], [kind, "dead"]);
       await world.rmq.ok("dlq", "resend", group, id, "-y");
-      assert.equal((await fate()).state, "resent");
+      assert.equal((await outcome()).state, "resent");
       await client.ack(group, (await client.next(kind, group))[0]);
       assert.match(await world.rmq.ok("message", "find", `${kind}-2`), /acknowledged: after a resend at/);
       assert.equal((await world.rmq.json("message", "find", `${kind}-2`)).messages.length, 1);
@@ -153,7 +153,7 @@ describe("where a message is", () => {
     const [bad, good] = (await world.rmq.jsonLines("message", "tail", "queue")).map(({ messageId }) =>
       messageId
     );
-    assert.deepEqual(await world.fates(bad), { JMS_queue: "held" });
+    assert.deepEqual(await world.outcomes(bad), { JMS_queue: "held" });
     deliveries[0].delivery.reject();
     await reaches(bad, "JMS_queue", "dead");
     deliveries[1].delivery.accept();
@@ -177,7 +177,7 @@ describe("where a message is", () => {
       MQTT_quick: "acknowledged",
       MQTT_late: "passed",
     };
-    assert.deepEqual(await world.fates(messageId), expected);
+    assert.deepEqual(await world.outcomes(messageId), expected);
   });
 
   test("an export can be imported, and bodies are shown in GBK and as hex", async () => {

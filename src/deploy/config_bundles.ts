@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A host that misses a deployment gets its files as a parcel, which the name servers keep until it boots. A parcel
+ * A host that misses a deployment gets its files as a bundle, which the name servers keep until it boots. A bundle
  * is sealed with the host's own key, so only the folder can write it and only the host can read it. It has no
  * units and no programs, because the host opens it as the servers' account and not as root.
  */
@@ -17,7 +17,7 @@ import { REVISION_ON_HOST, revisionIn } from "./revision.ts";
 import { readIfPresent } from "./secrets.ts";
 
 const SEALING_KEY = "server.key";
-/** A file beside the configuration, with the revision of the last parcel that the host has taken. */
+/** A file beside the configuration, with the revision of the last bundle that the host has taken. */
 const TAKEN = "parcel.taken";
 
 const schema = v.object({
@@ -25,10 +25,10 @@ const schema = v.object({
   files: v.record(v.pipe(v.string(), v.regex(/^\w[\w.-]*$/)), v.string()),
 });
 
-type Parcel = v.InferOutput<typeof schema>;
+type ConfigBundle = v.InferOutput<typeof schema>;
 
 /** The commitments stay as they are: a later deployment reads from them what it has yet to set up. */
-export function sealedParcel({ hostFiles }: Generated, host: string, revision: number): string {
+export function sealedBundle({ hostFiles }: Generated, host: string, revision: number): string {
   const own = hostFiles.filter((one) =>
     one.host === host && one.place === "config" && one.name !== COMMITMENTS
   );
@@ -42,15 +42,15 @@ export function nameServerAt(cluster: Cluster, address: string): NameServerApi {
 }
 
 /**
- * Writes the files of the latest parcel, unless the host has that revision. No server of the host may be running.
- * @returns that revision; undefined if there is nothing new @throws Error if no parcel fits the host's key
+ * Writes the files of the latest bundle, unless the host has that revision. No server of the host may be running.
+ * @returns that revision; undefined if there is nothing new @throws Error if no bundle fits the host's key
  */
-export function takeParcel(directory: string, sealed: readonly string[]): number | undefined {
+export function takeBundle(directory: string, sealed: readonly string[]): number | undefined {
   if (sealed.length === 0) return undefined;
   const read = (name: string) => readIfPresent(join(directory, name)) ?? "";
   const cipher = new PasswordCipher([read(SEALING_KEY)]);
   const [latest] = sealed.flatMap((text) => cipher.decrypt(text) ?? [])
-    .map((text): Parcel => v.parse(schema, JSON.parse(text))).sort((a, b) => b.revision - a.revision);
+    .map((text): ConfigBundle => v.parse(schema, JSON.parse(text))).sort((a, b) => b.revision - a.revision);
   if (latest === undefined) {
     throw new Error("the files that wait for this host are for another key. Run `rmq cluster deploy`.");
   }

@@ -47,7 +47,7 @@ export class Mirror {
   ) {}
 }
 
-export class SetCopy {
+export class SetMirror {
   readonly api: LinkApi;
   /** How long the source took to answer the last survey. */
   surveyMs = 0;
@@ -69,10 +69,14 @@ export class SetCopy {
   #checked: Survey | undefined;
 
   /** Undefined while another mirror copies the set. @param isForced takes the set from another mirror */
-  static async start(mirror: Mirror, placement: Placement, isForced: boolean): Promise<SetCopy | undefined> {
+  static async start(
+    mirror: Mirror,
+    placement: Placement,
+    isForced: boolean,
+  ): Promise<SetMirror | undefined> {
     const { from, to, topics, owner } = mirror;
     const lines: Line[] = [];
-    let copy: SetCopy | undefined;
+    let copy: SetMirror | undefined;
     try {
       lines.push(await from.connect(placement.source));
       lines.push(await to.connect(placement.target));
@@ -80,7 +84,7 @@ export class SetCopy {
       const surveyor = await Surveyor.of(source, matcherOf(topics));
       const api = new LinkApi(target, { source: from.name, sourceBroker: placement.source.name }, owner);
       const link = await api.claim({ topics, generation: placement.generation, isForced });
-      copy = link && new SetCopy(placement, source, { mirror, target, api, link, surveyor });
+      copy = link && new SetMirror(placement, source, { mirror, target, api, link, surveyor });
       return copy;
     } finally {
       if (copy === undefined) lines.forEach((line) => line.close());

@@ -50,7 +50,7 @@ export function chainBefore(anchor: Anchor, names: readonly SegmentName[]): Segm
   }
 }
 
-export class Catalog {
+export class SegmentIndex {
   /** Oldest first. */
   readonly segments: Segment[] = [];
   /** By topic and queue id; oldest first, never empty. */
@@ -71,21 +71,21 @@ export class Catalog {
   }
 
   /**
-   * The catalog of `chain`: this one if the chain only lost old segments and gained new ones.
-   * @throws errors of the object store; this catalog stays usable
+   * The segment index of `chain`: this one if the chain only lost old segments and gained new ones.
+   * @throws errors of the object store; this segment index stays usable
    */
-  async following(chain: readonly SegmentName[], objects: ObjectStore): Promise<Catalog> {
+  async following(chain: readonly SegmentName[], objects: ObjectStore): Promise<SegmentIndex> {
     const gone = chain.length === 0 ? -1 : this.segments.findIndex(({ name }) => name === chain[0].name);
     const isContinued = gone >= 0 &&
       this.segments.slice(gone).every(({ name }, at) => name === chain[at]?.name);
-    const catalog = isContinued ? this : new Catalog();
+    const segmentIndex = isContinued ? this : new SegmentIndex();
     if (isContinued && gone > 0) this.dropOldest(gone);
-    while (catalog.segments.length < chain.length) {
-      const next = chain.slice(catalog.segments.length, catalog.segments.length + LOADS_AT_ONCE);
+    while (segmentIndex.segments.length < chain.length) {
+      const next = chain.slice(segmentIndex.segments.length, segmentIndex.segments.length + LOADS_AT_ONCE);
       const loaded = await Promise.all(next.map(({ name }) => loadContents(objects, name)));
-      for (const [index, contents] of loaded.entries()) catalog.#add(next[index], contents);
+      for (const [index, contents] of loaded.entries()) segmentIndex.#add(next[index], contents);
     }
-    return catalog;
+    return segmentIndex;
   }
 
   /** The segments that begin a queue, oldest first, if `isWanted` for its topic. */

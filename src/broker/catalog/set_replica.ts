@@ -36,7 +36,7 @@ export interface SetCopyParts {
   renewLease(askedMs: number): void;
 }
 
-export class SetCopy {
+export class SetReplica {
   readonly rows: RowFile;
   readonly tables: SetTables;
   readonly replica: Replica;
@@ -175,7 +175,7 @@ export class SetCopy {
   }
 }
 
-/** Call at every start, with or without a catalog, once a `SetCopy` has had its chance to notice a restore. */
+/** Call at every start, with or without a catalog, once a `SetReplica` has had its chance to notice a restore. */
 export function noteStartSinceRestore({ files, settings }: BrokerContext): void {
   const path = justRestoredPath(settings().storeDirectory);
   if (files.stat(path) === undefined) return;

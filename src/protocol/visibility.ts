@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What a listing may show its caller. `access/gate/sight.ts` decides; handlers only apply the result. */
+/** What a listing may show its caller. `access/gate/visibility.ts` decides; handlers only apply the result. */
 import type { Fields } from "./header.ts";
 
 /**
@@ -13,7 +13,7 @@ export function isPartial({ fields }: { fields?: Fields | null }): boolean {
   return fields?.[PARTIAL_FIELD] !== undefined;
 }
 
-export interface Sight {
+export interface Visibility {
   readonly isWhole: boolean;
   readonly showsTopic: (topic: string) => boolean;
   readonly showsGroup: (group: string) => boolean;
@@ -21,7 +21,7 @@ export interface Sight {
   readonly showsUser: (username: string | undefined) => boolean;
 }
 
-export const WHOLE_SIGHT: Sight = {
+export const FULL_VISIBILITY: Visibility = {
   isWhole: true,
   showsTopic: () => true,
   showsGroup: () => true,

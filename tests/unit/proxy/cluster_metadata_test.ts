@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Catalog } from "../../../src/proxy/catalog.ts";
+import { ClusterMetadata } from "../../../src/proxy/cluster_metadata.ts";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
 import { ManualClock } from "../../harness/manual_clock.ts";
 
@@ -15,7 +15,7 @@ async function twoMasters() {
     dead: [] as string[],
     withSlave: [] as string[],
   };
-  const { topics } = new Catalog({
+  const { topics } = new ClusterMetadata({
     clock,
     route() {
       if (cluster.isNameServerDown) return Promise.reject(new Error("down"));

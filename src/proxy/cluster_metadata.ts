@@ -23,7 +23,7 @@ const POLICY: RoutePolicy = {
   maxCount: 100_000,
 };
 
-export class Catalog {
+export class ClusterMetadata {
   readonly topics: TopicRoutes;
   readonly #askBroker: RouteSource["askBroker"];
   readonly #groups: Refreshed<GroupConfig>;

@@ -11,12 +11,12 @@ import { lagOf, pendingCountOf, type Position, type PositionSources } from "./po
 /** Further queues count as moving. */
 const MAX_QUEUES = 100_000;
 
-export interface StandstillsOptions extends PositionSources {
+export interface StallTrackerOptions extends PositionSources {
   readonly clock: Clock;
 }
 
-/** A standstill's times are by the monotonic clock, and begin anew when a paused group resumes. */
-export interface Standstill {
+/** A stall's times are by the monotonic clock, and begin anew when a paused group resumes. */
+export interface Stall {
   readonly floor: number;
   /** Since when the floor has been the same while consumers were connected. */
   readonly firstMs: number;
@@ -27,12 +27,12 @@ export interface Standstill {
   floorStoredMs: number | undefined;
 }
 
-export class Standstills {
-  readonly #options: StandstillsOptions;
-  #before = new Map<string, Standstill>();
-  #now = new Map<string, Standstill>();
+export class StallTracker {
+  readonly #options: StallTrackerOptions;
+  #before = new Map<string, Stall>();
+  #now = new Map<string, Stall>();
 
-  constructor(options: StandstillsOptions) {
+  constructor(options: StallTrackerOptions) {
     this.#options = options;
   }
 
@@ -43,7 +43,7 @@ export class Standstills {
   }
 
   /** @param position of a queue with unfinished messages */
-  note(position: Position): Standstill {
+  note(position: Position): Stall {
     const { clock, clients, groups } = this.#options;
     const { topic, group, queueId, floor, next, cursor } = position;
     const nowMs = clock.monotonicMs();
@@ -55,15 +55,15 @@ export class Standstills {
     const progress = cursor?.isOrdered ? floor : next - pendingCountOf(position);
     // A long job, or one message that waits for its retry, holds nothing up.
     const isBusy = lagOf(position) === 1 && cursor?.isLeased(nowMs);
-    const standstill = {
+    const stall = {
       floor,
       firstMs: last?.floor === floor && isAttended ? last.firstMs : nowMs,
       progress,
       movedMs: last?.progress === progress && !isBusy && !isPaused ? last.movedMs : nowMs,
       floorStoredMs: last?.floor === floor ? last.floorStoredMs : undefined,
     };
-    if (this.#now.size < MAX_QUEUES || this.#now.has(key)) this.#now.set(key, standstill);
-    return standstill;
+    if (this.#now.size < MAX_QUEUES || this.#now.has(key)) this.#now.set(key, stall);
+    return stall;
   }
 
   /** The time since which the position's floor has not moved, at least. */

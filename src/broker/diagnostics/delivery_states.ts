@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Follows a message through one group: its own queue, the retries, the dead letters and their resent copies. */
-import type { GroupFate } from "../../protocol/bodies/whereabouts.ts";
+import type { DeliveryState } from "../../protocol/bodies/whereabouts.ts";
 import { broadcasts, groupOfName } from "../../protocol/broadcast.ts";
 import { boundTopicOf, litePlaceOf, liteQueueOf } from "../../protocol/lite.ts";
 import { retentionEndOf, retryTopicsOf } from "../../protocol/message/copies.ts";
@@ -16,7 +16,7 @@ import { memberPositions, type Position, positionOf } from "./positions.ts";
 import { type CopySearch, placeOf, TIME_MARGIN_MS, type Trace, tracesById } from "./records.ts";
 import { dueMsOf } from "./waiting.ts";
 
-type Fate = Omit<GroupFate, "group">;
+type Outcome = Omit<DeliveryState, "group">;
 
 /** The groups that consume a stored message's topic, or have done so. Sorted by name. */
 export function groupsOf({ offsets, clients, groups }: Diagnostics, message: Trace): string[] {
@@ -34,30 +34,30 @@ export function groupsOf({ offsets, clients, groups }: Diagnostics, message: Tra
  * @param subject the original, or a copy if the broker has no original
  * @param others the records with its id in the topics where messages wait
  */
-export async function fateOf(
+export async function outcomeOf(
   diagnostics: Diagnostics,
   subject: Trace,
   group: string,
   others: readonly Trace[],
   search: CopySearch,
-): Promise<GroupFate> {
+): Promise<DeliveryState> {
   if (diagnostics.clients.consumerGroup(group)?.isBroadcast) return { group, state: "unknown" };
   const copies = await copiesOf(diagnostics, subject, group, others, search);
   const last = copies.at(-1);
-  if (last === undefined) return { group, ...fateInTopic(diagnostics, subject, group, false)! };
+  if (last === undefined) return { group, ...outcomeInTopic(diagnostics, subject, group, false)! };
   // After a reset, the group gets the original again.
-  const again = subject.group === undefined ? fateInTopic(diagnostics, subject, group, true) : undefined;
+  const again = subject.group === undefined ? outcomeInTopic(diagnostics, subject, group, true) : undefined;
   if (again !== undefined) return { group, ...again };
   const resentMs = copies.slice(0, -1).map((copy) =>
     isDlqTopic(copy.topic) ? decisionOn(diagnostics, copy) : undefined
   )
     .findLast((decision) => decision?.action === "resent")?.timeMs;
   const endMs = retentionEndOf(last.topic, last.propertyMap, diagnostics.store.retention.rules);
-  const fate = fateOfCopy(diagnostics, { ...last, expiresMs: Math.min(last.expiresMs, endMs) }, group);
-  const isJustResent = resentMs !== undefined && fate.state === "retrying" && fate.attempts === 0;
+  const outcome = outcomeOfCopy(diagnostics, { ...last, expiresMs: Math.min(last.expiresMs, endMs) }, group);
+  const isJustResent = resentMs !== undefined && outcome.state === "retrying" && outcome.attempts === 0;
   return {
     group,
-    ...isJustResent ? { state: "resent", timeMs: resentMs } : { ...fate, resentMs },
+    ...isJustResent ? { state: "resent", timeMs: resentMs } : { ...outcome, resentMs },
     place: placeOf(last),
   };
 }
@@ -91,12 +91,12 @@ async function copiesOf(
 }
 
 /** @returns undefined if the group has copies, and is done with the original */
-function fateInTopic(
+function outcomeInTopic(
   diagnostics: Diagnostics,
   message: Trace,
   group: string,
   hasCopies: boolean,
-): Fate | undefined {
+): Outcome | undefined {
   const { clients, groups, pop, decisions, settings } = diagnostics;
   const lite = boundTopicOf(groups.get(group)) === message.topic
     ? litePlaceOf(message, message.propertyMap)
@@ -132,7 +132,7 @@ function fateInTopic(
   return { state: isSure ? "acknowledged" : "passed" };
 }
 
-function fateOfCopy(diagnostics: Diagnostics, copy: Trace, group: string): Fate {
+function outcomeOfCopy(diagnostics: Diagnostics, copy: Trace, group: string): Outcome {
   const { topic, queueId, queueOffset, reconsumeTimes: attempts, storedMs, propertyMap } = copy;
   if (isWaitingTopic(topic)) {
     return unlessExpired(diagnostics, copy, {
@@ -163,13 +163,18 @@ function hasExpired({ clock }: Diagnostics, { expiresMs }: Trace): boolean {
 }
 
 /** A consumer that has the message may still finish it. */
-function unlessExpired(diagnostics: Diagnostics, trace: Trace, fate: Fate): Fate {
-  return fate.state !== "held" && hasExpired(diagnostics, trace)
+function unlessExpired(diagnostics: Diagnostics, trace: Trace, outcome: Outcome): Outcome {
+  return outcome.state !== "held" && hasExpired(diagnostics, trace)
     ? { state: "expired", timeMs: trace.expiresMs }
-    : fate;
+    : outcome;
 }
 
-function unfinished(delivery: Delivery, position: Position, offset: number, earlierAttempts: number): Fate {
+function unfinished(
+  delivery: Delivery,
+  position: Position,
+  offset: number,
+  earlierAttempts: number,
+): Outcome {
   const { state, client, untilMs, attempts } = delivery;
   if (state === "ready") return { state: "waiting", aheadCount: aheadCountOf(position, offset) };
   if (state === "retrying") return { state, untilMs, attempts: earlierAttempts + (attempts ?? 0) };

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { describedIn } from "../../../src/deploy/deployment.ts";
 import { generate } from "../../../src/deploy/generate.ts";
-import { sealedParcel, takeParcel } from "../../../src/deploy/parcels.ts";
+import { sealedBundle, takeBundle } from "../../../src/deploy/config_bundles.ts";
 import { type Folder, inFolder } from "./folder.ts";
 
 /** The configuration directory of the host c, at revision 3. */
@@ -20,47 +20,47 @@ async function hostOf(folder: Folder) {
   return { directory, hours: () => /fileReservedTime=(\d+)/.exec(read("broker-a.properties"))![1], read };
 }
 
-async function parcelWith(folder: Folder, hours: number, revision: number, host = "c"): Promise<string> {
+async function bundleWith(folder: Folder, hours: number, revision: number, host = "c"): Promise<string> {
   folder.edit("brokerSettings.fileReservedTime", hours);
-  return sealedParcel(await generate(describedIn(folder.path).site), host, revision);
+  return sealedBundle(await generate(describedIn(folder.path).site), host, revision);
 }
 
 test(
-  "a host takes the latest parcel once, and none that is older than its files",
+  "a host takes the latest bundle once, and none that is older than its files",
   inFolder(async (folder) => {
     const { directory, hours } = await hostOf(folder);
-    const parcels = [await parcelWith(folder, 100, 4), await parcelWith(folder, 200, 5)];
-    assert.equal(takeParcel(directory, []), undefined);
-    assert.equal(takeParcel(directory, [await parcelWith(folder, 1, 3)]), undefined);
+    const bundles = [await bundleWith(folder, 100, 4), await bundleWith(folder, 200, 5)];
+    assert.equal(takeBundle(directory, []), undefined);
+    assert.equal(takeBundle(directory, [await bundleWith(folder, 1, 3)]), undefined);
     assert.equal(hours(), "72");
-    assert.equal(takeParcel(directory, parcels), 5);
-    assert.equal(takeParcel(directory, parcels), undefined);
-    assert.equal(takeParcel(directory, [parcels[0]]), undefined);
+    assert.equal(takeBundle(directory, bundles), 5);
+    assert.equal(takeBundle(directory, bundles), undefined);
+    assert.equal(takeBundle(directory, [bundles[0]]), undefined);
     assert.equal(hours(), "200");
   }),
 );
 
 test(
-  "a parcel shows no secret, and only its own host takes it",
+  "a bundle shows no secret, and only its own host takes it",
   inFolder(async (folder) => {
     const { directory, hours } = await hostOf(folder);
-    const [own, other] = [await parcelWith(folder, 100, 4), await parcelWith(folder, 100, 4, "b")];
+    const [own, other] = [await bundleWith(folder, 100, 4), await bundleWith(folder, 100, 4, "b")];
     assert.ok(!atob(own).includes(folder.read("secrets/inner.secret").trim()));
     for (const wrong of [other, own.slice(0, -8), "text"]) {
-      assert.throws(() => takeParcel(directory, [wrong]), /another key/);
+      assert.throws(() => takeBundle(directory, [wrong]), /another key/);
     }
     assert.equal(hours(), "72");
   }),
 );
 
 test(
-  "a parcel adds no server, and leaves the commitments to a deployment",
+  "a bundle adds no server, and leaves the commitments to a deployment",
   inFolder(async (folder) => {
     const { directory, read } = await hostOf(folder);
     const commitments = read("deployed.txt");
     await folder.init("--brokers-per-host", "2");
     rmSync(join(directory, "ca.pem"));
-    assert.equal(takeParcel(directory, [await parcelWith(folder, 100, 4)]), 4);
+    assert.equal(takeBundle(directory, [await bundleWith(folder, 100, 4)]), 4);
     assert.equal(read("ca.pem"), folder.read("ca.pem"));
     assert.equal(read("deployed.txt"), commitments);
     assert.ok(!existsSync(join(directory, "broker-b.properties")));

@@ -4,7 +4,7 @@
  * on which it has `Get`, and its own connections and quotas.
  */
 import type { Fields } from "../../protocol/header.ts";
-import { PARTIAL_FIELD, type Sight, WHOLE_SIGHT } from "../../protocol/sight.ts";
+import { FULL_VISIBILITY, PARTIAL_FIELD, type Visibility } from "../../protocol/visibility.ts";
 import { type Admitted, type Need, onCluster, onGroup, onTopic } from "../access.ts";
 import type { AccessControl } from "../control.ts";
 
@@ -21,13 +21,13 @@ export function listing(cluster: string): (fields: Partial<Fields>) => Need[] {
 }
 
 /** @param needs of a request that has passed its check */
-export function sightOf(control: AccessControl, caller: Admitted, needs: readonly Need[]): Sight {
+export function visibilityOf(control: AccessControl, caller: Admitted, needs: readonly Need[]): Visibility {
   const narrows = needs.find(({ onlyNarrows }) => onlyNarrows);
   // Only a white list or a dry run admits a caller that is no proven user.
   if (narrows === undefined || control.isDryRun() || control.provenUser(caller) === undefined) {
-    return WHOLE_SIGHT;
+    return FULL_VISIBILITY;
   }
-  if (control.wouldAllow(caller, onCluster(narrows.name, "Get"))) return WHOLE_SIGHT;
+  if (control.wouldAllow(caller, onCluster(narrows.name, "Get"))) return FULL_VISIBILITY;
   return {
     isWhole: false,
     showsTopic: (topic) => control.wouldAllow(caller, onTopic(topic, "Get")),

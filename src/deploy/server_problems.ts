@@ -22,7 +22,7 @@ import { requireEtcdMember } from "./etcd_members.ts";
 import { type Server, serversOf } from "./servers.ts";
 import { addressAt, nameServerAddresses, type Site } from "./site.ts";
 
-export interface Ailment {
+export interface ServerProblem {
   readonly server: Server;
   readonly reason: string;
   /** The server does not answer this machine, which may be this machine's fault. */
@@ -39,8 +39,8 @@ export interface Scope {
 
 export const WHOLE_CLUSTER: Scope = { absent: [], knows: () => true };
 
-const ailment = (server: Server, reason: string): Ailment => ({ server, reason, isSilent: false });
-const silence = (server: Server, error: unknown): Ailment => ({
+const problemWith = (server: Server, reason: string): ServerProblem => ({ server, reason, isSilent: false });
+const silence = (server: Server, error: unknown): ServerProblem => ({
   server,
   reason: describeError(error),
   isSilent: true,
@@ -63,7 +63,7 @@ export function masterHostOf(site: Site, set: BrokerSet, info: ReplicasInfo | un
 }
 
 /** Causes come before their effects: etcd, then name servers, then brokers. */
-export async function ailmentsOf(site: Site, cluster: Cluster, scope: Scope): Promise<Ailment[]> {
+export async function problemsOf(site: Site, cluster: Cluster, scope: Scope): Promise<ServerProblem[]> {
   const servers = serversOf(site).filter(({ host }) => !scope.absent.includes(host));
   const ofKind = (kind: Server["kind"]) => servers.filter((server) => server.kind === kind);
   // A trial starts its members itself, and is told when one ends.
@@ -81,10 +81,10 @@ export async function ailmentsOf(site: Site, cluster: Cluster, scope: Scope): Pr
     ),
     Promise.all(ofKind("namesrv").map((one) => askNameServer(site, cluster, one))),
     Promise.all(
-      sets.map((set) => setAilments(site, cluster, servers.filter((one) => one.set === set), infos)),
+      sets.map((set) => setProblems(site, cluster, servers.filter((one) => one.set === set), infos)),
     ),
   ]);
-  const found = [...ofEtcd.flat(), ...ofNameServers.flatMap((one) => one.ailment ?? []), ...ofBrokers.flat()];
+  const found = [...ofEtcd.flat(), ...ofNameServers.flatMap((one) => one.problem ?? []), ...ofBrokers.flat()];
   for (
     const broker of ofKind("broker").filter((one) => infos && !found.some(({ server }) => server === one))
   ) {
@@ -95,10 +95,10 @@ export async function ailmentsOf(site: Site, cluster: Cluster, scope: Scope): Pr
       )
     );
     const reason = `${broker.name} on ${broker.host} has not registered`;
-    found.push(...lacking.map(({ server }) => ailment(server, reason)));
+    found.push(...lacking.map(({ server }) => problemWith(server, reason)));
     if (lacking.length > 0 && lacking.length === expecting.length) {
       found.push(
-        ailment(broker, "it has not registered"),
+        problemWith(broker, "it has not registered"),
       );
     }
   }
@@ -110,7 +110,9 @@ export async function ailmentsOf(site: Site, cluster: Cluster, scope: Scope): Pr
   const waiting = found.length > 0 ? [] : await serversWithoutCatalog(site, cluster, followers);
   return [
     ...found,
-    ...waiting.map(({ server, problem }) => ailment(server, `it lacks the catalog: ${problem ?? "copying"}`)),
+    ...waiting.map(({ server, problem }) =>
+      problemWith(server, `it lacks the catalog: ${problem ?? "copying"}`)
+    ),
   ];
 }
 
@@ -127,19 +129,19 @@ async function askNameServer(site: Site, cluster: Cluster, server: Server) {
       timeoutMs,
     );
     if (controllerLeaderAddress) return { server, table };
-    return { server, table, ailment: ailment(server, `its controller is not ready: ${problem}`) };
+    return { server, table, problem: problemWith(server, `its controller is not ready: ${problem}`) };
   } catch (error) {
-    return { server, ailment: silence(server, error) };
+    return { server, problem: silence(server, error) };
   }
 }
 
 /** @param members those that are expected to serve @param infos undefined if no controller answers */
-async function setAilments(
+async function setProblems(
   site: Site,
   cluster: Cluster,
   members: readonly Server[],
   infos: ReadonlyMap<string, ReplicasInfo> | undefined,
-): Promise<Ailment[]> {
+): Promise<ServerProblem[]> {
   if (members.length === 0) return [];
   const set = members[0].set!;
   const brokers = members.map(({ host }, id) => ({
@@ -170,7 +172,7 @@ async function setAilments(
   const inSyncCount = replication?.isMaster ? replication.slaves.filter(({ inSync }) => inSync).length : 0;
   if (inSyncCount >= members.length - 1) return [];
   return members.filter((_, index) => index !== master).map((slave) =>
-    ailment(slave, "a slave of the set is not in sync")
+    problemWith(slave, "a slave of the set is not in sync")
   );
 }
 
