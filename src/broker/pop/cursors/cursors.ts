@@ -1,40 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * The cursors of all popping groups. Every change goes through this class, which writes it to the journal.
- *
- * Apache and older versions ignore the journal, and may reset a group without telling it. The journal therefore
- * counts only while the table of consumer offsets has its mark, which every other writer drops. Without the mark,
- * or if the journal is damaged, groups resume at their committed floors: that repeats messages and skips none.
- * The same holds for the queues that the mark names as exceptions.
- *
  * An acting master replays its copy of the journal, and then keeps changes in memory and commits floors at once.
  */
 import { getLogger } from "@logtape/logtape";
 import { ByteGate } from "../../../base/loop/byte_gate.ts";
-import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { isMemberName } from "../../../protocol/broadcast.ts";
-import { MalformedError } from "../../../protocol/header.ts";
-import { DELIVERY_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
-import type { CurrentRefusal } from "../../../store/log/refusal.ts";
-import type { MessageStore } from "../../../store/message_store.ts";
-import type { StoredHost } from "../../../store/types.ts";
-import type { Durability, Outcome } from "../../durability/durability.ts";
 import type { EntryWriter } from "../../state/journal_entries.ts";
 import { asResponseError } from "../../durability/put_outcome.ts";
-import type { ServiceStore } from "../../durability/service_store.ts";
-import { StateJournal } from "../../state/state_journal.ts";
-import type { PlaceWatch } from "../../state/unreadable_places.ts";
-import type { ConsumerOffsets, OffsetMoves } from "../../offsets/consumer_offsets.ts";
+import type { OffsetMoves } from "../../offsets/consumer_offsets.ts";
 import { NO_OFFSET, type PopProgress } from "../../offsets/offset_table.ts";
-import { WHOLE_MARK } from "../../offsets/table_mark.ts";
-import { areCopiesReadable, copiedOffsets } from "./copied.ts";
+import { copiedOffsets } from "./copied.ts";
 import type { Cursor, GroupQueue } from "./cursor.ts";
+import { CursorJournal, type CursorJournalOptions } from "./cursor_journal.ts";
 import { dueMsOf, type Lease, type Leased, NO_TOKEN } from "./lease.ts";
 import { CursorTable, type Row } from "./cursor_table.ts";
 import {
-  Replay,
   writeDrop,
   writeFinish,
   writeLeases,
@@ -55,30 +38,10 @@ const MAX_UNDELIVERED_BYTES = 4_194_304;
 const IDLE_MS = 600_000;
 /** A token further ahead than this is from before the clock was set back. */
 const MAX_TOKEN_LEAD_MS = 1000;
-const REREAD_MS = 1000;
 /** A slow disk must not keep all messages from a consumer with very short leases. */
 const MIN_STALL_MS = 5000;
-const JOURNAL = {
-  what: "the state of popping groups",
-  of: DELIVERY_TOPIC,
-  at: 0,
-  consequence: "popping groups resume at their consumer offsets",
-};
 
-export interface CursorsOptions {
-  readonly clock: Clock;
-  readonly storeHost: StoredHost;
-  /** The broker's own store. */
-  readonly log: MessageStore;
-  /** Says what is flushed, and in a controlled set confirmed. */
-  readonly store: Pick<ServiceStore, "flush" | "flushedOffset" | "onWatermark">;
-  readonly durability: Pick<Durability, "when">;
-  readonly offsets: ConsumerOffsets;
-  /** Decides when a journal that can't be read is given up. */
-  readonly watch: PlaceWatch;
-  /** A slave has cursors only between `start` and `stop`, while it acts as master. */
-  readonly isSlave: boolean;
-  readonly isControlled: boolean;
+export interface CursorsOptions extends CursorJournalOptions {
   /** Called when cursors can be changed. Unless `isTrusted`, another broker may have left leases of its own. */
   readonly onOpened: (isTrusted: boolean) => void;
   /** See `JournalOwner.beforeBatch`. */
@@ -92,59 +55,45 @@ export class Cursors implements OffsetMoves {
   readonly undelivered = new ByteGate(MAX_UNDELIVERED_BYTES);
   readonly #options: CursorsOptions;
   readonly #table = new CursorTable();
-  readonly #journal: StateJournal;
+  readonly #journal: CursorJournal;
   readonly #floors: PendingOffsetCommits;
   readonly #moves: UnflushedResets;
-  #state: "UNREAD" | "OPEN" | "LOST" | "STOPPED";
-  /** Pending while the mark is being saved. Never rejects. */
-  #marking: Promise<void> | undefined;
-  /** Set during the pause after a failed read of the journal. */
-  #rereading: Timer | undefined;
   #minToken = 0;
   #removalCount = 0;
 
   constructor(options: CursorsOptions) {
     this.#options = options;
-    this.#state = options.isSlave ? "STOPPED" : "UNREAD";
     this.#floors = new PendingOffsetCommits(options.store, options.offsets);
     this.#moves = new UnflushedResets(options.store);
-    this.#journal = new StateJournal({
-      durability: options.durability,
-      clock: options.clock,
-      storeHost: options.storeHost,
-      topic: DELIVERY_TOPIC,
-      store: options.log,
-      owner: {
-        snapshot: () => this.#snapshot(),
-        beforeBatch: () => options.beforeBatch?.(),
-        onAppended: (endOffset) => {
-          this.#moves.onAppended(endOffset);
-          this.#floors.onAppended(endOffset);
-        },
-        onLost: () => this.#onLost(),
+    this.#journal = new CursorJournal(options, this.#table, {
+      snapshot: () => this.#snapshot(),
+      beforeBatch: () => options.beforeBatch?.(),
+      onAppended: (endOffset) => {
+        this.#moves.onAppended(endOffset);
+        this.#floors.onAppended(endOffset);
       },
+      onLost: () => {
+        this.#floors.clear();
+        this.#except(this.#moves.take());
+      },
+      onReplayed: (lastBatchOffset) => this.#onReplayed(lastBatchOffset),
     });
     options.offsets.moves = this;
   }
 
   start(): void {
-    if (this.#state === "STOPPED") this.#state = "UNREAD";
-    this.#tryOpen();
+    this.#journal.start();
   }
 
   /** Leaves the offset table up to date, for a successor that knows nothing else. */
   async stop(): Promise<void> {
-    const wasOpen = this.#state === "OPEN";
-    if (this.#journal.isOpen) this.#journal.append();
-    this.#state = "STOPPED";
-    this.#rereading?.cancel();
-    this.#rereading = undefined;
-    this.#journal.close();
+    const wasOpen = this.#journal.state === "OPEN";
+    this.#journal.stop();
     // The store logs a failed flush, and the floors then stay behind.
     if (wasOpen && this.#floors.count > 0) await this.#options.store.flush().catch(() => {});
     this.#floors.commitFlushed();
     this.#floors.clear();
-    await this.#marking;
+    await this.#journal.marking;
     this.#table.clear();
   }
 
@@ -152,11 +101,7 @@ export class Cursors implements OffsetMoves {
 
   /** Whether cursors can be changed now. */
   get isWritable(): boolean {
-    return this.#tryOpen() && this.#refusal === undefined;
-  }
-
-  get #refusal(): CurrentRefusal | undefined {
-    return this.#options.isSlave ? undefined : this.#options.log.refusalOf("state");
+    return this.#journal.tryOpen() && this.#journal.refusal === undefined;
   }
 
   /**
@@ -164,14 +109,14 @@ export class Cursors implements OffsetMoves {
    * @throws ResponseError SERVICE_NOT_AVAILABLE if the disk can't take the journal
    */
   requireDisk(): void {
-    const reason = this.#refusal?.reason;
+    const reason = this.#journal.refusal?.reason;
     if (reason !== undefined && reason !== "REPLACED" && reason !== "SHUT_DOWN") this.requireWritable();
   }
 
   /** @throws ResponseError SERVICE_NOT_AVAILABLE */
   requireWritable(): void {
     if (this.isWritable) return;
-    const why = this.#refusal?.message ?? "the state of consumer groups is not loaded; try again";
+    const why = this.#journal.refusal?.message ?? "the state of consumer groups is not loaded; try again";
     throw new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, `service not available now: ${why}`);
   }
 
@@ -346,7 +291,7 @@ export class Cursors implements OffsetMoves {
 
   /** Appends this turn's changes now, next to the records that they belong to. */
   append(): void {
-    if (this.#journal.isOpen) this.#journal.append();
+    this.#journal.append();
   }
 
   /** Resolves once all floors so far are committed. Rejects if the log can't be written. */
@@ -363,12 +308,7 @@ export class Cursors implements OffsetMoves {
    * @param settle gets the error to respond with, if any
    */
   whenStored(isFinal: boolean, settle: (error: unknown) => void): void {
-    if (this.#options.isSlave) return settle(undefined);
-    this.#journal.whenStored((outcome) => {
-      if (outcome !== "STORED") settle(this.#errorOf(outcome, isFinal));
-      else if (this.#marking === undefined) settle(undefined);
-      else void this.#marking.then(() => settle(undefined));
-    });
+    this.#journal.whenStored(isFinal, settle);
   }
 
   /** Like `whenStored`, for new leases. A master that has stood still until they ended may have a successor. */
@@ -380,16 +320,6 @@ export class Cursors implements OffsetMoves {
       if (error !== undefined || clock.monotonicMs() < endMs) return settle(error);
       settle(new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, "the lease has ended already; try again"));
     });
-  }
-
-  #errorOf(outcome: Exclude<Outcome, "STORED">, isFinal: boolean): unknown {
-    if (outcome instanceof Error) return asResponseError(outcome);
-    // The consumers of a classic master go on without its slave.
-    if (outcome !== "FLUSH_TIMEOUT" && !this.#options.isControlled) return undefined;
-    // A master whose slaves are silent may have a successor, which has leased or finished the same messages.
-    if (!isFinal && outcome !== "SLAVE_TIMEOUT") return undefined;
-    const why = outcome === "FLUSH_TIMEOUT" ? "flushed to the disk" : "confirmed by the slaves";
-    return new ResponseError(ResponseCode.SERVICE_NOT_AVAILABLE, `not ${why} in time; try again`);
   }
 
   // Changes of the offset table
@@ -432,10 +362,10 @@ export class Cursors implements OffsetMoves {
   }
 
   #move(scope: Scope, change: () => void): void {
-    if (this.#state === "STOPPED") return;
+    if (this.#journal.state === "STOPPED") return;
     change();
     // An acting master can't tell its journal either, which would undo the change after a promotion.
-    if (this.#state === "OPEN" && !this.#options.isSlave) this.#moves.add(scope);
+    if (this.#journal.state === "OPEN" && !this.#options.isSlave) this.#moves.add(scope);
     else this.#except([exceptionFor(scope)]);
   }
 
@@ -447,7 +377,7 @@ export class Cursors implements OffsetMoves {
 
   /** A journal that can't be read yet may have a cursor for any queue. */
   #isUnread(): boolean {
-    return !this.#tryOpen() && this.#state === "UNREAD";
+    return !this.#journal.tryOpen() && this.#journal.state === "UNREAD";
   }
 
   #except(exceptions: readonly string[]): void {
@@ -509,68 +439,11 @@ export class Cursors implements OffsetMoves {
     }
   }
 
-  /** The table stays until the journal is read again, to tell which queues it has cursors for. */
-  #onLost(): void {
-    if (this.#state === "OPEN") this.#state = "LOST";
-    this.#floors.clear();
-    this.#marking = undefined;
-    this.#except(this.#moves.take());
-  }
-
-  /** @returns whether memory equals the journal */
-  #tryOpen(): boolean {
-    if (this.#state === "OPEN" || this.#state === "STOPPED") return this.#state === "OPEN";
-    if (this.#state === "LOST" && this.#refusal !== undefined) return false;
-    if (!this.#journal.isReadable || this.#rereading !== undefined) return false;
-    const { clock, log, offsets, isSlave, onOpened } = this.#options;
-    this.#state = "UNREAD";
-    let lastBatchOffset: number | undefined;
-    try {
-      lastBatchOffset = this.#replay();
-    } catch (error) {
-      logger.error("the state of popping groups can't be read, will retry: {error}", { error });
-      this.#rereading = clock.after(REREAD_MS, () => {
-        this.#rereading = undefined;
-        this.#tryOpen();
-      });
-      return false;
-    }
-    const areReadable = [...this.all()].every((cursor) => areCopiesReadable(log, cursor));
-    if (isSlave || !areReadable) this.#journal.close();
-    else if (lastBatchOffset === undefined) this.#journal.startOver();
-    if (!areReadable) return false;
-    this.#state = "OPEN";
-    const { mark } = offsets;
+  #onReplayed(lastBatchOffset: number): void {
+    const { mark } = this.#options.offsets;
     if (mark?.size) this.#dropExcepted(mark);
-    for (const cursor of [...this.all()]) this.#reconcile(cursor, lastBatchOffset!);
-    onOpened(mark !== undefined);
-    if (!isSlave && mark?.size !== 0) this.#mark();
-    return true;
-  }
-
-  /**
-   * @returns where the last batch is in the log; undefined, with an empty table, if the journal does not count
-   * @throws I/O errors that may pass
-   */
-  #replay(): number | undefined {
-    const { clock, offsets, watch } = this.#options;
-    this.#table.clear();
-    if (offsets.mark === undefined) {
-      if (this.#journal.isUnused) return undefined;
-      logger.info("consumer offsets were changed elsewhere: popping groups resume at these offsets");
-      return undefined;
-    }
-    try {
-      const replay = new Replay(this.#table, clock.nowMs(), clock.monotonicMs());
-      this.#journal.replay(replay.apply);
-      return replay.lastBatchOffset;
-    } catch (error) {
-      this.#table.clear();
-      if (error instanceof MalformedError) {
-        logger.warn(`{topic}: {error}; ${JOURNAL.consequence}`, { topic: DELIVERY_TOPIC, error });
-      } else if (!watch.givesUp(JOURNAL, error)) throw error;
-      return undefined;
-    }
+    for (const cursor of [...this.all()]) this.#reconcile(cursor, lastBatchOffset);
+    this.#options.onOpened(mark !== undefined);
   }
 
   /** Makes a replayed cursor agree with its queue and with the offset table. */
@@ -626,25 +499,5 @@ export class Cursors implements OffsetMoves {
     } catch {
       return false;
     }
-  }
-
-  /** The whole mark follows the record that voids the old journal, or the cursors of the exceptions. */
-  #mark(): void {
-    const { offsets, store } = this.#options;
-    const save = async () => {
-      if (!this.#journal.isUnused) {
-        this.append();
-        await store.flush();
-      }
-      if (this.#marking !== marking) return;
-      offsets.setMark(WHOLE_MARK);
-      await offsets.flush();
-    };
-    const marking: Promise<void> = Promise.resolve().then(save).catch((error) => {
-      logger.warn("consumer offsets can't be marked, so a crash would repeat messages: {error}", { error });
-    }).finally(() => {
-      if (this.#marking === marking) this.#marking = undefined;
-    });
-    this.#marking = marking;
   }
 }
