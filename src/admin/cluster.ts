@@ -59,6 +59,8 @@ export interface Warning {
 /** Results in peer order, without the peers that failed. */
 export type Answers<P, T> = [peer: P, answer: T][];
 
+export const DEFAULT_TIMEOUT_MS = 5000;
+
 export interface ClusterOptions {
   /** Addresses separated by `;`. */
   readonly nameServers: string;

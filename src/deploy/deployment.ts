@@ -5,9 +5,8 @@ import { join } from "node:path";
 import { parse } from "yaml";
 import type { Cluster } from "../admin/cluster.ts";
 import { CONFIG_BUNDLES_NAMESPACE } from "../protocol/headers/name_server.ts";
-import { confirm } from "../cli/command/confirm.ts";
 import { handOverCatalog, movesCatalog, recoverCatalog } from "./catalog.ts";
-import { asAdministrator, asInnerUser, saveContext } from "./administrator.ts";
+import { asAdministrator, asInnerUser } from "./administrator.ts";
 import { descriptionFile, descriptionOf, hasFailover, readDocument } from "./description.ts";
 import { rejoinEtcd } from "./etcd_members.ts";
 import type { Fleet } from "./fleet.ts";
@@ -108,14 +107,14 @@ export class Deployment {
   }
 
   /** Shows the plan, and asks unless it is a dry run. @returns whether to go on */
-  async propose(question: string, given: { yes: boolean; "dry-run": boolean }): Promise<boolean> {
+  async propose(question: string): Promise<boolean> {
     const { fleet, plan } = this;
-    for (const line of planLines(plan, this.#userCopy.targets)) await fleet.out.line(line);
+    for (const line of planLines(plan, this.#userCopy.targets)) await fleet.operator.line(line);
     for (const text of [...plan.warnings, ...absenceWarnings(plan.site, plan.absent, this.#pending)]) {
-      fleet.warn(text);
+      fleet.operator.warn(text);
     }
-    if (given["dry-run"]) return false;
-    await confirm(fleet.surroundings, given.yes, question);
+    if (fleet.isDryRun) return false;
+    await fleet.operator.confirm(question);
     return true;
   }
 
@@ -143,7 +142,7 @@ export class Deployment {
             readFileSync(join(site.folder, ADMIN_SECRET), "utf8").trim(),
           );
         }
-        await copyUsers(this.#userCopy, running, this.fleet.out);
+        await copyUsers(this.#userCopy, running, this.fleet.operator);
         await onEach(this.plan.hosts, (plan) => this.#confirm(plan));
         for (const set of site.description.sets) {
           await rollout.wait((onWait) =>
@@ -170,7 +169,7 @@ export class Deployment {
   async prepareHosts(): Promise<number> {
     const { site, text } = this.described;
     writeGenerated(site, this.generated);
-    saveContext(site, this.fleet.surroundings);
+    this.fleet.operator.saveContext(site);
     await onEach(this.plan.hosts, (plan) => this.#copyPrograms(plan));
     const latest = latestRevision(this.survey);
     const { digest } = folderRevision(site.folder, text);
@@ -211,14 +210,14 @@ export class Deployment {
     const { running } = rollout;
     const { site, cluster } = running;
     const { catalogSet } = site.description;
-    await this.fleet.out.line(`Moving the catalog to ${catalogSet}`);
+    await this.fleet.operator.line(`Moving the catalog to ${catalogSet}`);
     await running.withRetries(() => handOverCatalog(site, cluster));
     await this.#restart(rollout, this.#pending.filter(({ name }) => name === catalogSet));
     await this.#recoverCatalog(rollout);
   }
 
   #recoverCatalog({ running }: Rollout): Promise<string | undefined> {
-    const warn = (text: string) => this.fleet.warn(text);
+    const warn = (text: string) => this.fleet.operator.warn(text);
     return running.withRetries(() => recoverCatalog(running.site, running.cluster, warn));
   }
 
@@ -226,7 +225,7 @@ export class Deployment {
   async #recoverAfterLoss(rollout: Rollout): Promise<void> {
     const source = await this.#recoverCatalog(rollout);
     if (source === undefined) return;
-    this.fleet.warn(
+    this.fleet.operator.warn(
       `the catalog goes on with the copy of ${source}, which may lack the last changes. ` +
         "Repeat every recent deletion of a user or rule.",
     );
@@ -238,7 +237,7 @@ export class Deployment {
     for (const set of running.site.description.sets) {
       if (!this.#userCopy.targets.some(({ name }) => name === set.name)) continue;
       const problem = await backUpSet(this.fleet, running, set, { hosts });
-      if (problem !== undefined) this.fleet.warn(problem);
+      if (problem !== undefined) this.fleet.operator.warn(problem);
     }
   }
 
@@ -260,7 +259,7 @@ export class Deployment {
   async #copyPrograms({ name, programs }: HostPlan): Promise<void> {
     const host = this.#host(name);
     for (const program of programs) {
-      await this.fleet.out.line(`Copying ${program.name} to ${name}`);
+      await this.fleet.operator.line(`Copying ${program.name} to ${name}`);
       const line = await host.stage(program);
       if (program.version !== undefined && !line.split(" ").includes(program.version)) {
         await host.unstage(program);
@@ -295,7 +294,7 @@ export class Deployment {
         // The wait reports what keeps the controllers from answering.
         const host = this.options.acceptsLoss &&
           await running.electSurvivor(set, withLog).catch(() => undefined);
-        if (host) await this.fleet.out.line(`${set.name} goes on with the log on ${host}`);
+        if (host) await this.fleet.operator.line(`${set.name} goes on with the log on ${host}`);
         return Boolean(host) || await repair();
       };
       if (!hasFailover(site.description)) {
@@ -310,7 +309,7 @@ export class Deployment {
     await rollout.wait((onWait) => running.untilWhole(onWait), repair);
     // No request shows whether a mirror has started, so its unit must tell.
     for (const mirror of mirrors) {
-      await this.fleet.out.line(`Starting ${titleOf(mirror)}`);
+      await this.fleet.operator.line(`Starting ${titleOf(mirror)}`);
       await this.#installOwnFiles([mirror]);
       await this.#host(mirror.host).restart(mirror);
     }
@@ -361,7 +360,7 @@ export class Deployment {
     member: Server,
     peer = this.plan.hosts.find(({ state }) => state.hasEtcdData)!.name,
   ): Promise<void> {
-    await this.fleet.out.line(`Joining etcd on ${member.host}`);
+    await this.fleet.operator.line(`Joining etcd on ${member.host}`);
     await this.#installOwnFiles([member]);
     const file = this.generated.hostFiles.find(({ host, name }) =>
       host === member.host && name === configFileOf(member)
@@ -371,7 +370,7 @@ export class Deployment {
 
   async #start(servers: readonly Server[]): Promise<void> {
     await onEach([...Map.groupBy(servers, ({ host }) => host)], async ([host, own]) => {
-      await this.fleet.out.line(`Starting ${own.map(({ name }) => name).join(", ")} on ${host}`);
+      await this.fleet.operator.line(`Starting ${own.map(({ name }) => name).join(", ")} on ${host}`);
       await this.#installOwnFiles(own);
       await this.#host(host).start(own);
     });

@@ -4,10 +4,10 @@ import { describeError } from "../admin/checks/sentences.ts";
 import { readUsers, writeUsers } from "../admin/user_copy.ts";
 import { deleteUser, findUsers, updateUser } from "../admin/users.ts";
 import type { AdminPeer } from "../requests/ask.ts";
-import type { Output } from "../cli/command/output.ts";
 import { followsCatalog } from "../admin/catalog/home.ts";
 import { type BrokerSet, hasFailover } from "./description.ts";
 import { needs } from "./host_state.ts";
+import type { Operator } from "./operator.ts";
 import type { Plan } from "./plan.ts";
 import type { RunningCluster } from "./readiness.ts";
 import { innerUserOf, isInnerUser } from "./secrets.ts";
@@ -63,7 +63,7 @@ export async function userKeepers(
 export async function copyUsers(
   { source, targets }: UserCopy,
   running: RunningCluster,
-  out: Output,
+  operator: Pick<Operator, "line">,
 ): Promise<void> {
   if (source === undefined) return;
   const hasOwnUsers = async (peer: AdminPeer) =>
@@ -78,7 +78,7 @@ export async function copyUsers(
     });
     const { catalogSet } = running.site.description;
     if (catalogSet !== undefined && await followsCatalog(from)) {
-      if (targets.length > 0) await out.line(`The new servers copy the catalog of ${catalogSet}`);
+      if (targets.length > 0) await operator.line(`The new servers copy the catalog of ${catalogSet}`);
       return;
     }
     const lacking = [...targets];
@@ -89,7 +89,7 @@ export async function copyUsers(
       }
     }
     if (lacking.length === 0) return;
-    await out.line(`Copying the users of ${source.name} to the new servers`);
+    await operator.line(`Copying the users of ${source.name} to the new servers`);
     const users = await readUsers(from);
     for (const peer of await userKeepers(running, lacking)) await writeUsers(peer, users);
   }).catch((cause) => {

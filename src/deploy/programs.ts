@@ -6,7 +6,6 @@ import { readFileSync, statSync } from "node:fs";
 import { delimiter, join, posix } from "node:path";
 import process from "node:process";
 import { isCompiled } from "../base/runtime/own_command.ts";
-import type { Surroundings } from "../cli/command/command.ts";
 import { EXECUTABLE } from "./units.ts";
 
 export const ETCD_PACKAGES = "Install etcd 3.4 or later: a release from https://etcd.io, the package " +
@@ -15,6 +14,12 @@ export const ETCD_PACKAGES = "Install etcd 3.4 or later: a release from https://
 export const NOT_THE_EXECUTABLE = "this rmq is not the single executable. Pass --executable FILE.";
 
 export const digestOf = (content: string | Uint8Array) => createHash("sha256").update(content).digest("hex");
+
+export interface OwnProcess {
+  /** The module that it started at. */
+  readonly program?: string;
+  readonly environment?: Readonly<NodeJS.ProcessEnv>;
+}
 
 /** A program to copy to hosts. */
 export interface Program {
@@ -36,7 +41,7 @@ function programAt(name: Program["name"], file: string): Program {
 export const placeOf = (name: Program["name"]) => posix.join(posix.dirname(EXECUTABLE), name);
 
 /** The given executable, or else the running one. Undefined under a runtime such as Node.js. */
-export function localRmq(given: string | undefined, { program }: Surroundings): Program | undefined {
+export function localRmq(given: string | undefined, { program }: OwnProcess): Program | undefined {
   const file = given ?? (isCompiled(program) ? process.execPath : undefined);
   return file === undefined ? undefined : programAt("rmq", file);
 }
@@ -44,7 +49,7 @@ export function localRmq(given: string | undefined, { program }: Surroundings): 
 export const isRecentEtcd = (version: string) => /^(3\.([4-9]|\d\d)|[4-9])\./.test(version);
 
 /** The etcd on the PATH, unless it is too old. */
-export function localEtcd({ environment }: Surroundings): Program | undefined {
+export function localEtcd({ environment }: OwnProcess): Program | undefined {
   const file = (environment?.PATH ?? "").split(delimiter).filter((directory) => directory !== "")
     .map((directory) => join(directory, "etcd")).find(isFile);
   if (file === undefined) return undefined;

@@ -7,7 +7,7 @@ import type { Cluster } from "../admin/cluster.ts";
 import { forgetBroker } from "../admin/missing_brokers.ts";
 import { printable } from "../base/text/printable.ts";
 import type { Replica, ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
-import type { Surroundings } from "../cli/command/command.ts";
+import type { Operator } from "./operator.ts";
 import {
   controllersOf,
   isAt,
@@ -31,7 +31,7 @@ export type OnWait = (reason: string) => Promise<boolean> | void;
 
 /** Shows the reason for a wait on one line, for as long as the wait lasts. @param act see `OnWait` */
 export async function showWait(
-  { showProgress }: Pick<Surroundings, "showProgress">,
+  { showProgress }: Pick<Operator, "showProgress">,
   wait: (onWait: OnWait) => Promise<void>,
   act?: () => Promise<boolean>,
 ): Promise<void> {

@@ -31,7 +31,7 @@ export async function retire(fleet: Fleet, site: Site, survey: Survey, host: str
     const scope = { absent: [...survey.unreachable.keys()] };
     await asAdministrator(site, (cluster) => rolloutOn(fleet, site, cluster, scope).vacate(host));
   }
-  await fleet.out.line(`Removing the servers from ${host}`);
+  await fleet.operator.line(`Removing the servers from ${host}`);
   await fleet.host(site, host).removeUnits(unitsInStopOrder(state));
   await fleet.host(site, host).deleteConfiguration();
 }

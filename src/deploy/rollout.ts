@@ -18,7 +18,7 @@ export interface Change {
   undo(server: Server): Promise<readonly Server[]>;
 }
 
-type RolloutFleet = Pick<Fleet, "host" | "out" | "pauseMs" | "surroundings">;
+type RolloutFleet = Pick<Fleet, "host" | "operator" | "pauseMs">;
 
 export function rolloutOn(fleet: Fleet, site: Site, cluster: Cluster, scope: Partial<Scope>): Rollout {
   const running = new RunningCluster(site, cluster, fleet.waitMs, fleet.stop, { ...WHOLE_CLUSTER, ...scope });
@@ -41,7 +41,7 @@ export class Rollout {
   /** Shows the progress of a wait. @param act see `OnWait` */
   async wait(wait: (onWait: OnWait) => Promise<void>, act?: () => Promise<boolean>): Promise<void> {
     try {
-      await showWait(this.#fleet.surroundings, wait, act);
+      await showWait(this.#fleet.operator, wait, act);
     } catch (cause) {
       this.running.stop.throwIfAborted();
       const units = `rmq-${this.running.site.description.name}.*`;
@@ -95,14 +95,14 @@ export class Rollout {
    */
   async #freeOfClients(set: BrokerSet, host: string): Promise<void> {
     const { running } = this;
-    const { pauseMs, out } = this.#fleet;
+    const { pauseMs, operator } = this.#fleet;
     while (true) {
       const isMaster = await running.masterOf(set) === host;
       const changedAgoMs = isMaster
         ? performance.now() - this.#lastChangeMs
         : await running.steppedDownAgoMs(set, host) ?? Infinity;
       if (changedAgoMs < pauseMs) {
-        await out.line(
+        await operator.line(
           `Waiting ${Math.ceil((pauseMs - changedAgoMs) / 1000)} s for clients to poll their routes`,
         );
         // `untilWhole` reports an interruption.
@@ -118,21 +118,21 @@ export class Rollout {
   }
 
   async #moveMaster(set: BrokerSet, host: string): Promise<void> {
-    await this.#fleet.out.line(`Moving the master of ${set.name} to ${host}`);
+    await this.#fleet.operator.line(`Moving the master of ${set.name} to ${host}`);
     await this.running.moveMaster(set, host);
     this.#lastChangeMs = performance.now();
   }
 
   async #restartOne(server: Server, change?: Change): Promise<void> {
-    const { out } = this.#fleet;
-    await out.line(`Restarting ${titleOf(server)}`);
+    const { operator } = this.#fleet;
+    await operator.line(`Restarting ${titleOf(server)}`);
     await change?.apply(server);
     try {
       await this.#hostOf(server).restart(server);
       await this.untilWhole();
     } catch (cause) {
       if (change === undefined || this.running.stop.aborted) throw cause;
-      await out.line(`Going back on ${server.host}`);
+      await operator.line(`Going back on ${server.host}`);
       const outcome = await this.#undo(server, change).then(
         () => `${server.host} has gone back, and the cluster is whole.`,
         (error) => `Going back has not helped: ${messageOf(error)}`,

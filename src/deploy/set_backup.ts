@@ -30,11 +30,11 @@ export async function backUpSet(
     const master = serversOf(site).find((one) => one.name === set.name && one.host === host);
     if (master === undefined || !hosts.has(master.host)) throw new Error("its master is down.");
     const { location, backupArguments } = backupAccessOf(site, master)!;
-    await fleet.out.line(`${titleOf(master)}: back up to ${location}`);
+    await fleet.operator.line(`${titleOf(master)}: back up to ${location}`);
     if (isDryRun) return undefined;
     const args = isNewLog ? [...backupArguments, "--force"] : backupArguments;
     const printed = await fleet.host(site, master.host).runWithBackups(master, args);
-    await fleet.out.line(`  ${printable(printed.trim())}`);
+    await fleet.operator.line(`  ${printable(printed.trim())}`);
     return undefined;
   } catch (error) {
     fleet.stop.throwIfAborted();

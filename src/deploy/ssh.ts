@@ -4,8 +4,6 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createReadStream } from "node:fs";
 import { PassThrough, Readable } from "node:stream";
 import { printable } from "../base/text/printable.ts";
-import type { Given, Options } from "../cli/command/args.ts";
-import type { Surroundings } from "../cli/command/command.ts";
 
 /** The exit status of `ssh` when it fails itself. */
 const SSH_FAILED = 255;
@@ -27,10 +25,12 @@ export class UnreachableError extends Error {
   override name = "UnreachableError";
 }
 
-export const sshOptions = {
-  "ssh-user": { value: "NAME", help: "Log in as this user: root, or one with sudo without a password" },
-  "ssh-config": { value: "FILE", help: "Use this file instead of ~/.ssh/config" },
-} as const satisfies Options;
+export interface SshLogin {
+  readonly user?: string | undefined;
+  /** Replaces `~/.ssh/config`. */
+  readonly config?: string | undefined;
+  readonly environment?: Readonly<NodeJS.ProcessEnv> | undefined;
+}
 
 /** One word for a POSIX shell. */
 export function shellWord(text: string): string {
@@ -44,16 +44,14 @@ export function sh(parts: TemplateStringsArray, ...values: (string | readonly st
 
 export class Ssh {
   readonly #options: string[];
-  readonly #environment: Surroundings["environment"];
+  readonly #environment: SshLogin["environment"];
 
   /** @param stop ends running commands with its reason */
   constructor(
-    given: Given<typeof sshOptions>,
-    { environment }: Surroundings,
+    { user, config, environment }: SshLogin,
     readonly timeoutMs: number,
     readonly stop: AbortSignal,
   ) {
-    const { "ssh-user": user, "ssh-config": config } = given;
     this.#environment = environment;
     this.#options = [
       ...["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=10"],

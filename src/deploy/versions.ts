@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Compares the programs of a cluster's hosts, and chooses those that a host lacks. */
 import { type Build, buildText, compareVersions } from "../base/version.ts";
-import type { Surroundings } from "../cli/command/command.ts";
 import { isDeployed, type Survey } from "./host_state.ts";
 import {
   ETCD_PACKAGES,
@@ -9,6 +8,7 @@ import {
   localEtcd,
   localRmq,
   NOT_THE_EXECUTABLE,
+  type OwnProcess,
   placeOf,
   type Program,
 } from "./programs.ts";
@@ -21,11 +21,11 @@ export interface LocalPrograms {
   readonly etcd: Program | undefined;
 }
 
-export function localPrograms(executable: string | undefined, surroundings: Surroundings): LocalPrograms {
+export function localPrograms(executable: string | undefined, own: OwnProcess): LocalPrograms {
   return {
-    rmq: localRmq(executable, surroundings),
+    rmq: localRmq(executable, own),
     isRmqGiven: executable !== undefined,
-    etcd: localEtcd(surroundings),
+    etcd: localEtcd(own),
   };
 }
 

@@ -79,7 +79,6 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   controller: ["remoting", "protocol"],
   access: ["remoting", "protocol"],
   deploy: [
-    "cli",
     "admin",
     "catalog",
     "access",

@@ -3,14 +3,13 @@
 import { splitAddresses } from "../../base/net/addresses.ts";
 import { parseDuration } from "../../base/text/time_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
-import type { ClusterOptions } from "../../admin/cluster.ts";
+import { type ClusterOptions, DEFAULT_TIMEOUT_MS } from "../../admin/cluster.ts";
 import { isHostAndPort } from "../../config/kinds.ts";
 import type { Given } from "../command/args.ts";
 import type { Surroundings } from "../command/command.ts";
 import { credentialsOf, tlsOf } from "../command/credentials.ts";
 import { type clusterOptions, DEFAULT_NAME_SERVERS } from "./command.ts";
 
-export const DEFAULT_TIMEOUT_MS = 5000;
 const DEFAULT_PORT = 9876;
 
 /** @throws UsageError, or Error if a file is unreadable */

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds the keys that sign admin requests, and the certificates for TLS. */
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { readSecretKey, readText } from "../../base/text/text_file.ts";
 import type { Credentials } from "../../remoting/signature.ts";
-import { savedText } from "../../base/text/saved_text.ts";
 import { UsageError } from "../../base/usage_error.ts";
 import type { ClientTls } from "../../base/tls/connect.ts";
 import type { Given, Options } from "./args.ts";
@@ -25,9 +24,7 @@ export function credentialsOf(
     if (accessKey === undefined || file === undefined) {
       throw new UsageError("--access-key and --secret-key-file must be used together.");
     }
-    const secretKey = readText(file).trim();
-    if (secretKey === "") throw new Error(`${file} is empty; it must contain the secret key.`);
-    return { accessKey, secretKey };
+    return { accessKey, secretKey: readSecretKey(file) };
   }
   const home = environment.ROCKETMQ_HOME;
   return home ? credentialsInHome(join(home, "conf", "tools.yml")) : undefined;
@@ -71,16 +68,6 @@ function credentialsInHome(path: string): Credentials | undefined {
   const accessKey = scalar(text, "accessKey");
   const secretKey = scalar(text, "secretKey");
   return accessKey && secretKey ? { accessKey, secretKey } : undefined;
-}
-
-function readText(path: string, otherwise?: string): string {
-  try {
-    return savedText(readFileSync(path));
-  } catch (error) {
-    const { code, message } = error as { code?: string; message: string };
-    if (code === "ENOENT" && otherwise !== undefined) return otherwise;
-    throw new Error(`cannot read ${path}: ${code === "ENOENT" ? "no such file" : message}`, { cause: error });
-  }
 }
 
 /** Reads one top-level `key: value` of a YAML file, ignoring everything else. */

@@ -2,8 +2,9 @@
 /** What a description may say, and the units and addresses that follow from it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { saveContext } from "../../../src/cli/admin/cluster/save_context.ts";
 import { readContexts } from "../../../src/cli/admin/contexts.ts";
-import { accessFacts, saveContext } from "../../../src/deploy/administrator.ts";
+import { accessFacts } from "../../../src/deploy/administrator.ts";
 import { addressOf, portsOf } from "../../../src/deploy/description.ts";
 import type { HostState } from "../../../src/deploy/host_state.ts";
 import { filledHosts, newSets, unusedSet } from "../../../src/deploy/placement.ts";

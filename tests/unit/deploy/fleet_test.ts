@@ -2,14 +2,15 @@
 /** How one command locks its hosts, and what it makes of those that don't answer. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fleet, withFleet } from "../../../src/deploy/fleet.ts";
+import { fleetOf, withFleet } from "../../../src/cli/admin/cluster/fleet.ts";
+import type { Fleet } from "../../../src/deploy/fleet.ts";
 import { UnreachableError } from "../../../src/deploy/ssh.ts";
 import { siteWith } from "./sites.ts";
 
 const site = siteWith();
 
 function contextWith(given: object = {}, stopRequested = new Promise(() => {})) {
-  return { given, surroundings: { stopRequested } } as unknown as ConstructorParameters<typeof Fleet>[0];
+  return { given, surroundings: { stopRequested } } as unknown as Parameters<typeof fleetOf>[0];
 }
 
 /** Takes the place of ssh. @param failures by host */
@@ -31,7 +32,7 @@ function scripted(fleet: Fleet, failures: Record<string, Error> = {}) {
 
 test("a step may take five minutes and clients get 35 s, unless the options say otherwise", () => {
   const timesOf = (given: object) => {
-    const { waitMs, pauseMs, ssh } = new Fleet(contextWith(given));
+    const { waitMs, pauseMs, ssh } = fleetOf(contextWith(given));
     return [waitMs, ssh.timeoutMs, pauseMs];
   };
   assert.deepEqual(timesOf({}), [300_000, 300_000, 35_000]);
@@ -52,14 +53,14 @@ test("each host is locked once, before it is inspected, and is released also aft
 });
 
 test("a dry run takes no lock", async () => {
-  const fleet = new Fleet(contextWith({ "dry-run": true }));
+  const fleet = fleetOf(contextWith({ "dry-run": true }));
   const { calls } = scripted(fleet);
   await fleet.survey(site);
   assert.deepEqual(calls, ["inspect a", "inspect b", "inspect c"]);
 });
 
 test("a host that is down is tried once, and is named only in the surveys that ask for it", async () => {
-  const fleet = new Fleet(contextWith());
+  const fleet = fleetOf(contextWith());
   const { calls } = scripted(fleet, { b: new UnreachableError("b: no route") });
   for (const _ of [1, 2]) {
     const { states, unreachable } = await fleet.survey(site);
@@ -70,20 +71,20 @@ test("a host that is down is tried once, and is named only in the surveys that a
 });
 
 test("a host that another command has locked does not pass for one that is down", async () => {
-  const fleet = new Fleet(contextWith());
+  const fleet = fleetOf(contextWith());
   scripted(fleet, { b: new Error("b: another command is changing this cluster") });
   await assert.rejects(fleet.survey(site), /another command/);
 });
 
 test("a lost lock stops the command, as Ctrl-C does", async () => {
-  const fleet = new Fleet(contextWith());
+  const fleet = fleetOf(contextWith());
   const { losses } = scripted(fleet);
   await fleet.survey(site);
   assert.ok(!fleet.stop.aborted);
   losses.get("c")!();
   assert.throws(() => fleet.stop.throwIfAborted(), /the connection to c was lost/);
 
-  const interrupted = new Fleet(contextWith({}, Promise.resolve()));
+  const interrupted = fleetOf(contextWith({}, Promise.resolve()));
   await Promise.resolve();
   assert.throws(() => interrupted.ssh.stop.throwIfAborted(), /interrupted/);
 });

@@ -33,7 +33,7 @@ class Model extends RunningCluster {
       start: async (some: Server[]) => void this.events.push(...some.map((one) => `start ${titleOf(one)}`)),
     };
     const line = async (text: string) => void (text.startsWith("Waiting") && this.events.push(text));
-    const fleet = { host: () => host, out: { line }, pauseMs, surroundings: {} };
+    const fleet = { host: () => host, operator: { line }, pauseMs };
     this.rollout = new Rollout(this, fleet as never);
   }
 
@@ -149,10 +149,10 @@ function wholeCluster({ changes = {}, absent = [] as string[], pauseMs = 0, fail
     if (failure) throw new Error(failure);
   };
   const line = async (text: string) => void (text.startsWith("Waiting") && stop.abort(new Error("it waits")));
-  const surroundings = { showProgress: (text: string) => progress.push(text) };
+  const showProgress = (text: string) => progress.push(text);
   const rollout = new Rollout(
     running,
-    { host: () => ({ restart }), out: { line }, pauseMs, surroundings } as never,
+    { host: () => ({ restart }), operator: { line, showProgress }, pauseMs } as never,
   );
   const on = (host: string) => serversOf(site).filter((server) => server.set && server.host === host);
   return { rollout, events, progress, masters, on };

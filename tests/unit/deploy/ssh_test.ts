@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { onEach, sh, Ssh, UnreachableError } from "../../../src/deploy/ssh.ts";
-import type { Surroundings } from "../../../src/cli/command/command.ts";
 
 const PROGRAMS = {
   ssh: `cd "\${0%/*}"; echo "$@" >arguments
@@ -31,14 +30,9 @@ function withSsh(
     for (const [program, script] of Object.entries(PROGRAMS)) {
       writeFileSync(join(directory, program), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
     }
-    const surroundings = { environment: { PATH: `${directory}:/usr/bin:/bin` } } as unknown as Surroundings;
+    const environment = { PATH: `${directory}:/usr/bin:/bin` };
     const stop = new AbortController();
-    const ssh = new Ssh(
-      { "ssh-user": undefined, "ssh-config": undefined, ...given },
-      surroundings,
-      60_000,
-      stop.signal,
-    );
+    const ssh = new Ssh({ ...given, environment }, 60_000, stop.signal);
     await run(ssh, directory, stop).finally(() => rmSync(directory, { recursive: true, force: true }));
   });
 }
@@ -60,7 +54,7 @@ withSsh(
 withSsh("the operator's user and configuration are passed on", async (ssh, directory) => {
   await ssh.run("a", []);
   assert.match(readFileSync(join(directory, "arguments"), "utf8"), /=10 -l ubuntu -F my\.conf -- a /);
-}, { "ssh-user": "ubuntu", "ssh-config": "my.conf" });
+}, { user: "ubuntu", config: "my.conf" });
 
 withSsh(
   "a script ends at its first failure, which differs from a host that is down",

@@ -7,23 +7,24 @@ import { adminCommand } from "../command.ts";
 import { accessFacts, asAdministrator } from "../../../deploy/administrator.ts";
 import { Deployment, type Described, describedIn, surveyCurrent } from "../../../deploy/deployment.ts";
 import { finalCheck } from "./final_check.ts";
-import {
-  dryRunOption,
-  executableOption,
-  type Fleet,
-  folderOperand,
-  rolloutOptions,
-  withFleet,
-} from "../../../deploy/fleet.ts";
+import type { Fleet } from "../../../deploy/fleet.ts";
 import { isDeployed, type Survey } from "../../../deploy/host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "../../../deploy/journal.ts";
 import { rolloutOn } from "../../../deploy/rollout.ts";
 import { type Server, serversOf, titleOf } from "../../../deploy/servers.ts";
 import { backUpSet } from "../../../deploy/set_backup.ts";
 import { type Site, storeOf } from "../../../deploy/site.ts";
-import { onEach, sshOptions } from "../../../deploy/ssh.ts";
+import { onEach } from "../../../deploy/ssh.ts";
 import { backupAccessOf } from "../../../deploy/units.ts";
 import { localPrograms } from "../../../deploy/versions.ts";
+import {
+  dryRunOption,
+  executableOption,
+  folderOperand,
+  rolloutOptions,
+  sshOptions,
+  withFleet,
+} from "./fleet.ts";
 
 export const backupCommand = adminCommand({
   name: "backup",
@@ -100,7 +101,6 @@ export const restoreCommand = adminCommand({
       if (
         !await deployment.propose(
           `Restore ${site.description.name}. Are its former hosts down for good`,
-          given,
         )
       ) return 0;
       noteUnfinished(folder, { command: "restore", values: { to: moment } });
@@ -108,7 +108,7 @@ export const restoreCommand = adminCommand({
       await onEach(targets, (target) => restoreStore(fleet, site, target, moment));
       await (await Deployment.plan(fleet, described, options)).apply();
       noteFinished(folder);
-      const status = await finalCheck(site, fleet);
+      const status = await finalCheck(site, context);
       await out.line(
         "\nRestart your clients, and have producers resend what they sent after the times above.",
       );
@@ -161,5 +161,5 @@ async function restoreStore(fleet: Fleet, site: Site, broker: Server, moment: st
     ...moment ? ["--to", moment] : [],
   ];
   const printed = await fleet.host(site, broker.host).runWithBackups(broker, args);
-  await fleet.out.line(`${titleOf(broker)}: ${printable(printed.split("\n")[0])}`);
+  await fleet.operator.line(`${titleOf(broker)}: ${printable(printed.split("\n")[0])}`);
 }

@@ -8,7 +8,6 @@ import { UsageError } from "../../../base/usage_error.ts";
 import { writeProperties } from "../../../config/properties_file.ts";
 import { adminCommand } from "../command.ts";
 import { isPlainHost } from "../../../deploy/description.ts";
-import { folderOperand } from "../../../deploy/fleet.ts";
 import {
   ADMIN_SECRET,
   newPassword,
@@ -18,6 +17,7 @@ import {
   Secrets,
 } from "../../../deploy/secrets.ts";
 import { accountSettings, ADMIN } from "../../../deploy/server_settings.ts";
+import { folderOperand } from "./fleet.ts";
 
 /** The directory in the folder that the containers mount. */
 export const MOUNTED = "mounted";

@@ -1,19 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import { adminCommand } from "../command.ts";
-import { accessFacts, saveContext } from "../../../deploy/administrator.ts";
+import { accessFacts } from "../../../deploy/administrator.ts";
 import { Deployment, describedIn } from "../../../deploy/deployment.ts";
 import { finalCheck } from "./final_check.ts";
-import {
-  dryRunOption,
-  executableOption,
-  folderOperand,
-  rolloutOptions,
-  withFleet,
-} from "../../../deploy/fleet.ts";
 import { generate, writeGenerated } from "../../../deploy/generate.ts";
 import { resume } from "../../../deploy/journal.ts";
 import { localPrograms } from "../../../deploy/versions.ts";
 import { unusedCoresAdvice } from "../../../deploy/cores.ts";
+import { dryRunOption, executableOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
+import { saveContext } from "./save_context.ts";
 
 export const deployCommand = adminCommand({
   name: "deploy",
@@ -51,9 +46,9 @@ export const deployCommand = adminCommand({
         isForced: given.force,
         acceptsLoss: given["accept-loss"],
       });
-      if (!await deployment.propose(`Deploy ${site.description.name}`, given)) return 0;
+      if (!await deployment.propose(`Deploy ${site.description.name}`)) return 0;
       await deployment.apply();
-      const status = await finalCheck(site, fleet);
+      const status = await finalCheck(site, context);
       await out.line();
       await out.facts(accessFacts(site));
       const advice = unusedCoresAdvice(site, deployment.survey.states);

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-import { confirm } from "../../command/confirm.ts";
 import { adminCommand } from "../command.ts";
 import { describedIn, surveyCurrent } from "../../../deploy/deployment.ts";
-import { dryRunOption, fleetOptions, folderOperand, withFleet } from "../../../deploy/fleet.ts";
 import { commitmentsOn, type Survey } from "../../../deploy/host_state.ts";
 import { noteFinished, unfinishedIn } from "../../../deploy/journal.ts";
 import { unitsInStopOrder } from "../../../deploy/retire.ts";
 import { serversOn } from "../../../deploy/servers.ts";
 import type { Site } from "../../../deploy/site.ts";
 import { onEach } from "../../../deploy/ssh.ts";
+import { dryRunOption, fleetOptions, folderOperand, withFleet } from "./fleet.ts";
 
 export const destroyCommand = adminCommand({
   name: "destroy",
@@ -38,11 +37,11 @@ export const destroyCommand = adminCommand({
         await out.line(`${host}:${doomed.map((one) => `\n  delete ${one}`).join("")}`);
       }
       for (const error of survey.unreachable.values()) {
-        fleet.warn(`${error}\n  Repeat the command when it is back.`);
+        fleet.operator.warn(`${error}\n  Repeat the command when it is back.`);
       }
       if (given["dry-run"]) return 0;
       const what = given["delete-data"] ? " and all its messages" : "";
-      await confirm(fleet.surroundings, given.yes, `Destroy ${site.description.name}${what}`);
+      await fleet.operator.confirm(`Destroy ${site.description.name}${what}`);
       // Without controllers, the stopping masters cause no elections.
       await onEach(hosts, ([host]) =>
         fleet.host(site, host).stop(serversOn(site, host).filter(({ kind }) => kind === "namesrv")));

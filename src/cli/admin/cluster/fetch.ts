@@ -7,10 +7,9 @@ import { printable } from "../../../base/text/printable.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import { confirm } from "../../command/confirm.ts";
 import { adminCommand } from "../command.ts";
-import { saveContext } from "../../../deploy/administrator.ts";
 import { type Described, describedIn } from "../../../deploy/deployment.ts";
 import { descriptionFile, hasOwnEtcd, isPlainHost } from "../../../deploy/description.ts";
-import { dryRunOption, type Fleet, fleetOptions, folderOperand, withFleet } from "../../../deploy/fleet.ts";
+import type { Fleet } from "../../../deploy/fleet.ts";
 import { IGNORED } from "../../../deploy/generate.ts";
 import { givenFilesOf } from "../../../deploy/given_files.ts";
 import { filesIn, listConfiguration, settingsIn, type Survey } from "../../../deploy/host_state.ts";
@@ -26,6 +25,8 @@ import {
   readIfPresent,
   SECRETS,
 } from "../../../deploy/secrets.ts";
+import { dryRunOption, fleetOptions, folderOperand, withFleet } from "./fleet.ts";
+import { saveContext } from "./save_context.ts";
 
 const NO_REVISION =
   "has no description of this cluster. Hosts get one with each deployment by 0.3.0 or later";
@@ -81,7 +82,7 @@ export const fetchCommand = adminCommand({
         const [key, cert] = ["key", "pem"].map((ending) => join(folder, SECRETS, `${name}.${ending}`));
         if (existsSync(key) && isCertificateOf(readIfPresent(cert)!, readIfPresent(key)!)) continue;
         if (existsSync(key)) renameSync(key, `${key}.bak`);
-        fleet.warn(`${key} is missing. Restore it, or run \`rmq cluster rotate FOLDER authority\`.`);
+        fleet.operator.warn(`${key} is missing. Restore it, or run \`rmq cluster rotate FOLDER authority\`.`);
       }
     }),
 });

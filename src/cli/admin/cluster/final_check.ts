@@ -3,20 +3,23 @@ import { setTimeout } from "node:timers/promises";
 import type { Cluster } from "../../../admin/cluster.ts";
 import { clusterChecks } from "../../../admin/checks/cluster_checks.ts";
 import { describeClusterFinding } from "../../../admin/checks/cluster_findings.ts";
+import type { Context } from "../command.ts";
 import { checksOf, printChecks } from "../doctor/report.ts";
 import { clusterSecurity } from "../doctor/security.ts";
 import { describeSecurityFinding } from "../doctor/security_findings.ts";
 import { describeProbeFinding } from "../probe/findings.ts";
 import { probeFindings } from "../probe/probe.ts";
 import { asAdministrator } from "../../../deploy/administrator.ts";
-import type { Fleet } from "../../../deploy/fleet.ts";
 import type { Site } from "../../../deploy/site.ts";
 
 /** Controllers ask the members of etcd every 10 s. */
 const ETCD_SURVEY_MS = 13_000;
 
 /** Prints what `rmq doctor --probe` finds in the cluster, without the checks that pass. @returns the status */
-export function finalCheck(site: Site, { out, surroundings }: Fleet): Promise<number> {
+export function finalCheck(
+  site: Site,
+  { out, surroundings }: Pick<Context, "out" | "surroundings">,
+): Promise<number> {
   return asAdministrator(site, async (cluster) => {
     const findings = [
       ...checksOf(await settledChecks(cluster), describeClusterFinding),

@@ -9,7 +9,6 @@ import { replaceFile } from "../../../base/os/replace_file.ts";
 import { UsageError } from "../../../base/usage_error.ts";
 import type { Given, Options } from "../../command/args.ts";
 import { adminCommand, numberOption } from "../command.ts";
-import { saveContext } from "../../../deploy/administrator.ts";
 import {
   descriptionFile,
   descriptionOf,
@@ -31,6 +30,7 @@ import {
 import { SECRETS } from "../../../deploy/secrets.ts";
 import { managedBrokerKeys } from "../../../deploy/server_settings.ts";
 import { hostsSite, storeOf } from "../../../deploy/site.ts";
+import { saveContext } from "./save_context.ts";
 
 const CERTIFICATE_MS = 730 * 86_400_000;
 

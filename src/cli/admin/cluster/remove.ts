@@ -17,7 +17,7 @@ import {
   textOf,
 } from "../../../deploy/description.ts";
 import { finalCheck } from "./final_check.ts";
-import { dryRunOption, type Fleet, folderOperand, rolloutOptions, withFleet } from "../../../deploy/fleet.ts";
+import type { Fleet } from "../../../deploy/fleet.ts";
 import type { Survey } from "../../../deploy/host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "../../../deploy/journal.ts";
 import { retire, retirementLine } from "../../../deploy/retire.ts";
@@ -27,6 +27,7 @@ import { contentsOf } from "../../../deploy/set_contents.ts";
 import type { Site } from "../../../deploy/site.ts";
 import { onEach } from "../../../deploy/ssh.ts";
 import { localPrograms } from "../../../deploy/versions.ts";
+import { dryRunOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
 
 export const removeCommand = adminCommand({
   name: "remove",
@@ -68,7 +69,7 @@ export const removeCommand = adminCommand({
       });
       if (set !== undefined) await out.line(`${name}: stop it on ${set.hosts.join(", ")}. Its stores stay.`);
       for (const host of hosts) await out.line(retirementLine(site, survey, host));
-      if (!await deployment.propose(`Remove ${name} from ${site.description.name}`, given)) return 0;
+      if (!await deployment.propose(`Remove ${name} from ${site.description.name}`)) return 0;
       noteUnfinished(folder, { command: "remove", operand: name, values: { departed: departed.join(" ") } });
       if (name === site.description.catalogSet) {
         await asInnerUser(site, (cluster) => handOverCatalog(after.site, cluster));
@@ -87,7 +88,7 @@ export const removeCommand = adminCommand({
         await asInnerUser(after.site, (cluster) => dropFromCatalog(cluster, catalogSet, name));
       }
       noteFinished(folder);
-      return await finalCheck(after.site, fleet);
+      return await finalCheck(after.site, context);
     });
   },
 });
@@ -150,11 +151,11 @@ async function requireEmpty(fleet: Fleet, site: Site, survey: Survey, set: Broke
   if (lines.length > 0 && !acceptsLoss) {
     throw new Error([...lines, "To remove it anyway, pass --accept-loss."].join("\n"));
   }
-  for (const line of lines) fleet.warn(line);
+  for (const line of lines) fleet.operator.warn(line);
 }
 
 async function removeSet(fleet: Fleet, site: Site, survey: Survey, set: BrokerSet): Promise<void> {
-  await fleet.out.line(`Stopping ${set.name}`);
+  await fleet.operator.line(`Stopping ${set.name}`);
   const members = serversOf(site).filter(({ name, host }) => name === set.name && survey.states.has(host));
   await onEach(members, (member) => fleet.host(site, member.host).removeBroker(member));
   // A repeated removal finds no master at the controllers, and must keep the mark of the first.

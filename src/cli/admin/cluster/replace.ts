@@ -13,18 +13,12 @@ import {
   textOf,
 } from "../../../deploy/description.ts";
 import { finalCheck } from "./final_check.ts";
-import {
-  dryRunOption,
-  executableOption,
-  folderOperand,
-  rolloutOptions,
-  withFleet,
-} from "../../../deploy/fleet.ts";
 import type { Survey } from "../../../deploy/host_state.ts";
 import { resume, unfinishedIn } from "../../../deploy/journal.ts";
 import { stakesOf } from "../../../deploy/refusals.ts";
 import { retire, retirementLine } from "../../../deploy/retire.ts";
 import { localPrograms } from "../../../deploy/versions.ts";
+import { dryRunOption, executableOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
 
 export const replaceCommand = adminCommand({
   name: "replace",
@@ -71,11 +65,11 @@ export const replaceCommand = adminCommand({
       for (const line of [...leaving.map((host) => retirementLine(before.site, survey, host)), ...stakes]) {
         await out.line(line);
       }
-      if (!await deployment.propose(`Replace ${departed.join(" and ")}`, given)) return 0;
+      if (!await deployment.propose(`Replace ${departed.join(" and ")}`)) return 0;
       for (const host of leaving) await retire(fleet, before.site, survey, host);
       replaceFile(descriptionFile(folder), after.text);
       await deployment.apply();
-      const status = await finalCheck(after.site, fleet);
+      const status = await finalCheck(after.site, context);
       await out.line("\nGive your clients and Prometheus the new addresses:");
       await out.facts(accessFacts(after.site));
       return status;

@@ -9,7 +9,7 @@ import { adminCommand } from "../command.ts";
 import { asAdministrator } from "../../../deploy/administrator.ts";
 import { Deployment, type Described, describedIn, surveyCurrent } from "../../../deploy/deployment.ts";
 import { finalCheck } from "./final_check.ts";
-import { dryRunOption, type Fleet, folderOperand, rolloutOptions, withFleet } from "../../../deploy/fleet.ts";
+import type { Fleet } from "../../../deploy/fleet.ts";
 import { isDeployed, type Survey } from "../../../deploy/host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "../../../deploy/journal.ts";
 import { userKeepers } from "../../../deploy/new_users.ts";
@@ -31,6 +31,7 @@ import {
   writeSecret,
 } from "../../../deploy/secrets.ts";
 import { localPrograms } from "../../../deploy/versions.ts";
+import { dryRunOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
 
 const PLANS = {
   secrets: [
@@ -95,7 +96,7 @@ export const rotateCommand = adminCommand({
           `${host} does not answer. It can't serve until a deployment gives it its new keys.`
         )
         : absenceWarnings(site, absent, []);
-      for (const text of warnings) fleet.warn(text);
+      for (const text of warnings) fleet.operator.warn(text);
       if (given["dry-run"]) return 0;
       await confirm(surroundings, given.yes, `Rotate the ${what} of ${site.description.name}`);
       const note = (values: Record<string, string>) =>
@@ -104,7 +105,7 @@ export const rotateCommand = adminCommand({
       else if (given.finish) await changeAuthorities(fleet, described, begun?.step, (step) => note({ step }));
       else await addAuthorities(fleet, described);
       noteFinished(folder);
-      const status = await finalCheck(site, fleet);
+      const status = await finalCheck(site, context);
       await out.line(`\nBack up ${join(folder, SECRETS)} again.`);
       if (what === "secrets") await out.line(`The password of admin is in ${join(folder, ADMIN_SECRET)}.`);
       else if (!given.finish) {
@@ -123,7 +124,7 @@ function requireDeployed({ site, text }: Described, survey: Survey): void {
 }
 
 async function deploy(fleet: Fleet, described: Described): Promise<void> {
-  const programs = localPrograms(undefined, fleet.surroundings);
+  const programs = localPrograms(undefined, fleet.operator.process);
   await (await Deployment.plan(fleet, described, { programs })).apply();
 }
 

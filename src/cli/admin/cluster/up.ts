@@ -10,7 +10,7 @@ import type { Surroundings } from "../../command/command.ts";
 import type { Output } from "../../command/output.ts";
 import { adminCommand, numberOption } from "../command.ts";
 import { isPortInUse } from "../doctor/running.ts";
-import { accessFacts, asAdministrator, saveContext } from "../../../deploy/administrator.ts";
+import { accessFacts, asAdministrator } from "../../../deploy/administrator.ts";
 import { hasOwnEtcd, portsOf, readDescription } from "../../../deploy/description.ts";
 import { ETCD_ENVIRONMENT, withEtcdTimerSlack } from "../../../deploy/etcd_process.ts";
 import { generate, writeGenerated } from "../../../deploy/generate.ts";
@@ -18,6 +18,7 @@ import { ETCD_PACKAGES, localEtcd } from "../../../deploy/programs.ts";
 import { RunningCluster, showWait } from "../../../deploy/readiness.ts";
 import { argumentsOf, type Server, serversOf, titleOf } from "../../../deploy/servers.ts";
 import { localSite, type Site } from "../../../deploy/site.ts";
+import { saveContext } from "./save_context.ts";
 
 const DEFAULT_FIRST_PORT = 19_000;
 const PATIENCE_MS = 180_000;

@@ -8,13 +8,7 @@ import { adminCommand } from "../command.ts";
 import { asAdministrator } from "../../../deploy/administrator.ts";
 import { describedIn, surveyCurrent } from "../../../deploy/deployment.ts";
 import { finalCheck } from "./final_check.ts";
-import {
-  executableOption,
-  type Fleet,
-  folderOperand,
-  rolloutOptions,
-  withFleet,
-} from "../../../deploy/fleet.ts";
+import type { Fleet } from "../../../deploy/fleet.ts";
 import { FORMER_EXECUTABLE } from "../../../deploy/host.ts";
 import { isDeployed, needs, type Survey } from "../../../deploy/host_state.ts";
 import { resume } from "../../../deploy/journal.ts";
@@ -26,6 +20,7 @@ import { type Server, serversOf, titleOf } from "../../../deploy/servers.ts";
 import type { Site } from "../../../deploy/site.ts";
 import { onEach } from "../../../deploy/ssh.ts";
 import { buildName, requireNoDowngrade } from "../../../deploy/versions.ts";
+import { executableOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
 
 const ROLLING =
   "Restarts one server at a time, hands a set's master over first, waits until every slave is " +
@@ -49,8 +44,9 @@ export const restartCommand = adminCommand({
       });
       if (stopped) throw new Error(`${titleOf(stopped)} does not run. Start it with \`rmq cluster deploy\`.`);
       const question = `Restart the ${servers.length} servers of ${site.description.name}`;
-      await confirm(fleet.surroundings, context.given.yes, question);
-      return await roll(fleet, site, survey, (rollout) => rollout.restart(servers));
+      await fleet.operator.confirm(question);
+      await roll(fleet, site, survey, (rollout) => rollout.restart(servers));
+      return await finalCheck(site, context);
     }),
 });
 
@@ -94,7 +90,8 @@ export const upgradeCommand = adminCommand({
           await out.line(`  ${host}, from ${from}: ${servers.map(({ name }) => name).join(", ")}`);
         }
         await confirm(surroundings, given.yes, `Upgrade ${site.description.name}`);
-        return await roll(fleet, site, survey, (rollout) => upgrade(fleet, rollout, steps));
+        await roll(fleet, site, survey, (rollout) => upgrade(fleet, rollout, steps));
+        return await finalCheck(site, context);
       } finally {
         await Promise.allSettled(switching.map((host) => host.unstage(program)));
       }
@@ -112,7 +109,9 @@ async function deployedCluster(fleet: Fleet, folder: string) {
     if (!isDeployed(state)) throw new Error(`${host} has no servers yet. Run \`rmq cluster deploy\`.`);
   }
   const servers = serversOf(site).filter(({ host }) => survey.states.has(host));
-  for (const text of absenceWarnings(site, [...survey.unreachable.keys()], servers)) fleet.warn(text);
+  for (const text of absenceWarnings(site, [...survey.unreachable.keys()], servers)) {
+    fleet.operator.warn(text);
+  }
   return { site, survey, servers };
 }
 
@@ -122,7 +121,6 @@ async function roll(fleet: Fleet, site: Site, survey: Survey, use: (rollout: Rol
     await use(rollout);
     await rollout.returnMasters();
   });
-  return await finalCheck(site, fleet);
 }
 
 export interface UpgradeStep {
