@@ -1,5 +1,5 @@
 # The executable needs a C library and nothing else: no shell, no packages.
-#   deno task build && docker build -f conf/docker/Dockerfile -t rmq:0.3.0 .
+#   deno task build && docker build -f conf/docker/Dockerfile -t rmq:0.4.0 .
 FROM gcr.io/distroless/base-debian12:nonroot
 COPY --chown=root:root dist/rmq /usr/local/bin/rmq
 COPY conf/ /etc/rmq/

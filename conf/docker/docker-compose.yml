@@ -6,7 +6,7 @@
 # For clients outside this network, publish each broker's ports and set brokerIP1 (docs/deploy/containers.md).
 name: rmq
 x-rmq: &rmq
-  image: rmq:0.3.0
+  image: rmq:0.4.0
   # namesrv-1 builds the image for all services; it is in no registry.
   pull_policy: never
   restart: on-failure

@@ -8,7 +8,7 @@
 name: rmq-failover
 services:
   secrets:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     build:
       context: ../..
       dockerfile: conf/docker/Dockerfile
@@ -153,7 +153,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-1:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - namesrv
@@ -195,7 +195,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-2:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - namesrv
@@ -237,7 +237,7 @@ services:
     ulimits:
       nofile: 1048576
   namesrv-3:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - namesrv
@@ -279,7 +279,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-1:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - broker
@@ -333,7 +333,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-2:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - broker
@@ -387,7 +387,7 @@ services:
     ulimits:
       nofile: 1048576
   broker-a-3:
-    image: rmq:0.3.0
+    image: rmq:0.4.0
     pull_policy: never
     command:
       - broker

@@ -299,7 +299,7 @@ spec:
       containers:
         - name: server
           imagePullPolicy: IfNotPresent
-          image: rmq:0.3.0
+          image: rmq:0.4.0
           args:
             - namesrv
             - --set-file=/secrets/mounted/accounts.properties
@@ -466,7 +466,7 @@ spec:
       containers:
         - name: server
           imagePullPolicy: IfNotPresent
-          image: rmq:0.3.0
+          image: rmq:0.4.0
           args:
             - broker
             - --set-file=/secrets/mounted/accounts.properties

@@ -26,7 +26,7 @@ spec:
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       containers:
         - name: namesrv
-          image: rmq:0.3.0
+          image: rmq:0.4.0
           imagePullPolicy: IfNotPresent
           # The volume keeps the order configuration of topics, and keys changed at run time.
           args: [namesrv, --set, kvConfigPath=/data/kvConfig.json, --set, configStorePath=/data/namesrv.properties]
@@ -104,7 +104,7 @@ spec:
                 labelSelector: { matchLabels: { app: rmq-broker-a } }
       containers:
         - name: broker
-          image: rmq:0.3.0
+          image: rmq:0.4.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME

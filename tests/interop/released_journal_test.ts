@@ -12,7 +12,7 @@ const BY_KEY = { order: "true", orderByKey: "true", invisibleTime: "600000", max
 const bodiesOf = (messages: readonly PoppedMessage[]) => messages.map(({ body }) => body);
 
 testUnless(noReleasedExecutable)(
-  "0.2.0 and this build take over each other's leases and waiting messages",
+  "the release and this build take over each other's leases and waiting messages",
   { timeout: 300_000 },
   async () => {
     await using cleanUp = new AsyncDisposableStack();

@@ -64,7 +64,7 @@ export const upgradeCommand = adminCommand({
     "allow-downgrade": { help: "Go to this executable although a host has a later version" },
     ...rolloutOptions,
   },
-  examples: [["cluster upgrade prod --executable rmq-0.3.0-linux-x64/rmq", "Upgrade to that executable"]],
+  examples: [["cluster upgrade prod --executable rmq-0.4.0-linux-x64/rmq", "Upgrade to that executable"]],
   async run(context) {
     const { given, operands: [folder], out, surroundings } = context;
     const program = localRmq(given.executable, surroundings);
