@@ -2,7 +2,7 @@
 /** What keeps `rmq cluster remove` from taking a set away. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { contentsOf } from "../../../src/deploy/set_contents.ts";
+import { contentsOf } from "../../../src/admin/brokers/set_contents.ts";
 import { consumeStatsListPieces } from "../../../src/protocol/bodies/consume_stats.ts";
 import { encodeTopicStats } from "../../../src/protocol/bodies/topic_stats.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
@@ -22,6 +22,9 @@ const SETS = {
 /** What broker-b has. */
 interface Contents {
   readonly perm?: number;
+  readonly config?: string;
+  /** The groups that read each topic on the other sets. */
+  readonly groupsElsewhere?: string[];
   /** By group, the lag in each queue of each topic. */
   readonly lags?: Record<string, number[][]>;
   readonly runtime?: Record<string, string>;
@@ -59,7 +62,10 @@ function topicStatsOf(counts: number[] | undefined) {
   return { body: encodeTopicStats({ offsetTable, topicPutTps: 0 }) };
 }
 
-function missed({ perm = READ_ONLY, lags = {}, runtime = {}, topics = {} }: Contents, set = "broker-b") {
+function missed(
+  { perm = READ_ONLY, lags = {}, runtime = {}, topics = {}, config = "", groupsElsewhere = [] }: Contents,
+  set = "broker-b",
+) {
   const topicsAt: Record<string, string[]> = {
     "a:10911": ["orders"],
     [MASTER]: Object.keys(topics),
@@ -79,7 +85,17 @@ function missed({ perm = READ_ONLY, lags = {}, runtime = {}, topics = {} }: Cont
         ),
       });
     }
+    if (code === RequestCode.QUERY_TOPIC_CONSUME_BY_WHO) {
+      return json({ groupList: address === MASTER ? ["billing"] : groupsElsewhere });
+    }
+    if (code === RequestCode.GET_BROKER_RUNTIME_INFO && address !== MASTER) {
+      return json({ table: { grpcAddress: "a:8081" } });
+    }
     assert.equal(address, MASTER);
+    if (code === RequestCode.GET_BROKER_CONFIG) return { body: new TextEncoder().encode(config) };
+    if (code === RequestCode.GET_TOPIC_EXTRAS) {
+      return json({ topics: [{ topic: "%DLQ%resent", settled: 2 }] });
+    }
     if (code === RequestCode.GET_BROKER_CONSUME_STATS) return consumeStatsOf(lags);
     if (code === RequestCode.GET_BROKER_RUNTIME_INFO) return json({ table: runtime });
     return code === RequestCode.GET_TOPIC_STATS_INFO ? topicStatsOf(topics[fields!.topic]) : undefined;
@@ -126,6 +142,7 @@ test("dead letters count, and so does a topic of users that no other set has", a
   const harmless = ["orders", "bills", "TBW102", "%RETRY%billing", "broker-b"];
   const topics = {
     ...Object.fromEntries(harmless.map((topic) => [topic, [3]])),
+    "%DLQ%resent": [2],
     "%DLQ%expired": [0, 0],
     "%DLQ%deleted": undefined,
     "%DLQ%billing": [0, 1],
@@ -134,5 +151,26 @@ test("dead letters count, and so does a topic of users that no other set has", a
   assert.deepEqual(await missed({ topics }), [
     "%DLQ%billing has dead letters",
     "no other set has the topic refunds",
+  ]);
+});
+
+test("abandoned transactions, tiered storage and the only port of a protocol count", async () => {
+  const runtime = {
+    abandonedTransactionCount: "5",
+    tieredStorage: "up",
+    tieredStoredBytes: "9",
+    grpcAddress: "b:8081",
+    amqpAddress: "b:5672",
+  };
+  assert.deepEqual(await missed({ runtime, config: "tieredStoreUrl=/mnt/old" }), [
+    "5 abandoned transactions wait for a decision",
+    "no other set can read its messages in tiered storage",
+    "no other set has a port for AMQP",
+  ]);
+});
+
+test("a group that has read a topic only on other sets counts", async () => {
+  assert.deepEqual(await missed({ topics: { orders: [3] }, groupsElsewhere: ["billing", "audit"] }), [
+    "the group audit has not read 3 messages of the topic orders",
   ]);
 });

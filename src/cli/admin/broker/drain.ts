@@ -2,7 +2,9 @@
 import { counted } from "../../command/text.ts";
 import { parseDuration } from "../../../base/text/time_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import type { Broker } from "../../../admin/cluster.ts";
+import { contentsOf } from "../../../admin/brokers/set_contents.ts";
+import { describeError } from "../../../admin/checks/sentences.ts";
+import type { Broker, Cluster } from "../../../admin/cluster.ts";
 import { adminCommand, type Context, yesOption } from "../command.ts";
 import { confirm } from "../../command/confirm.ts";
 import {
@@ -19,7 +21,7 @@ const drainOptions = {
   wait: {
     short: "w",
     help: "Wait until sends have stopped and online groups have caught up\n(at least 35s if producers are " +
-      "connected)",
+      "connected), then list what only this set has",
   },
   "wait-time": { value: "TIME", help: "Wait at most this long, such as 10m (default: no limit)" },
 } as const;
@@ -39,7 +41,7 @@ export const drainCommand = adminCommand({
     ["broker drain broker-a", "Stop new messages to broker-a"],
     ["broker drain broker-a --wait && rmq shutdown broker", "Stop the broker once it is drained"],
   ],
-  json: `{"broker", "nameServers": [{"address", "topics"}], "isEmpty", "failures"}`,
+  json: `{"broker", "nameServers": [{"address", "topics"}], "isEmpty", "remaining", "failures"}`,
   run: drain,
 });
 
@@ -57,12 +59,25 @@ async function drain(context: Context<typeof drainOptions>): Promise<number> {
   }
   if (isWaiting) await warnOfMqttClients(context, master);
   const isEmpty = isWaiting ? await waitWithProgress(context, master, waitMs) : null;
+  const remaining = isEmpty ? await remainingOn(cluster, master) : null;
   if (out.isJson) {
     const nameServers = answers.map(([address, topics]) => ({ address, topics }));
-    await out.json({ broker: master.name, nameServers, isEmpty, failures: cluster.failures });
-  } else if (isEmpty) await out.line(`${master.name} is empty: it can be stopped.`);
+    await out.json({ broker: master.name, nameServers, isEmpty, remaining, failures: cluster.failures });
+  } else if (remaining !== null) await out.line(verdictOf(master, remaining));
   if (isEmpty === false) surroundings.complain(`rmq broker drain: ${master.name} is not empty yet.\n`);
   return isEmpty === false ? 1 : 0;
+}
+
+/** A broker can be stopped whatever it holds, so a failure here does not fail the drain. */
+function remainingOn(cluster: Cluster, { name }: Broker): Promise<string[]> {
+  return contentsOf(cluster.asking(), name).catch((
+    error,
+  ) => [`its contents are unknown: ${describeError(error)}`]);
+}
+
+function verdictOf({ name }: Broker, remaining: readonly string[]): string {
+  if (remaining.length === 0) return `${name} is empty: it can be stopped.`;
+  return [`${name} is idle: it can be stopped, but must not be removed:`, ...remaining].join("\n  ");
 }
 
 async function warnOfMqttClients(

@@ -23,7 +23,7 @@ import { noteFinished, noteUnfinished, resume } from "../../../deploy/journal.ts
 import { retire, retirementLine } from "../../../deploy/retire.ts";
 import { rolloutOn } from "../../../deploy/rollout.ts";
 import { serversOf, serversOn } from "../../../deploy/servers.ts";
-import { contentsOf } from "../../../deploy/set_contents.ts";
+import { contentsOf } from "../../../admin/brokers/set_contents.ts";
 import type { Site } from "../../../deploy/site.ts";
 import { onEach } from "../../../deploy/ssh.ts";
 import { localPrograms } from "../../../deploy/versions.ts";

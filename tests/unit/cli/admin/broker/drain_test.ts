@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What `rmq broker drain` finds on one of two real masters. */
+import assert from "node:assert/strict";
+import { KEPT } from "../../../mqtt/client.ts";
+import { connect, mastersTest } from "../../../mqtt/masters.ts";
+import { Rmq } from "../rmq.ts";
+
+const DRAIN = ["broker", "drain", "broker-b", "--yes", "--wait"];
+
+mastersTest("a drain names what only the set has", [], async ({ set, b }) => {
+  const rmq = new Rmq(set.nameServer.address);
+  await rmq.ok("topic", "create", "keys", "--attribute", "cleanup.policy=COMPACTION");
+  await rmq.ok("topic", "create", "audit", "--retention", "365d");
+  await rmq.ok("topic", "create", "unread", "--retention", "1h");
+  assert.match(await rmq.ok(...DRAIN), /broker-b is empty/);
+
+  for (const topic of ["keys", "audit", "unread"]) await set.send(b, topic, { properties: { KEYS: "k" } });
+  await (await connect(b, "device", KEPT)).disconnect();
+  assert.deepEqual((await rmq.json(...DRAIN)).remaining, [
+    "it has keys of the compacted topic keys",
+    "1 messages of the topic audit are to be kept for 365d",
+    "no group has read 1 messages of the topic unread",
+    "it has 1 MQTT sessions",
+  ]);
+  assert.match(
+    await rmq.ok(...DRAIN),
+    /broker-b is idle: it can be stopped, but must not be removed:\n {2}it has keys/,
+  );
+});
