@@ -118,7 +118,7 @@ export const initCommand = adminCommand({
 });
 
 /** @param paths of `--from` */
-function newDocument(folder: string, given: Given<typeof options>, paths: readonly string[]) {
+export function newDocument(folder: string, given: Given<typeof options>, paths: readonly string[]) {
   if (given.hosts === undefined && !given.from) {
     throw new UsageError("--hosts is required for a new cluster.");
   }
