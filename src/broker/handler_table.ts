@@ -91,7 +91,7 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
     ...sendHandlers(operations.send, settings),
     ...sendBackHandlers(operations.sendBack),
     ...recallHandlers(operations.recall, settings),
-    ...endTransactionHandlers(operations.endTransaction, parts.transactions.resumeCheck),
+    ...endTransactionHandlers(operations.endTransaction, parts.transactions.operatorHandlers),
     ...replyHandlers({
       topics: parts.topics,
       statistics: parts.statistics,

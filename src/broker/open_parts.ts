@@ -128,6 +128,8 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   store.keepDelayedFrom(() => delay.firstLogOffset());
   store.keepWaitingFrom(() => firstWaitingOffset(store, timers, offsets));
   const transactionParts = {
+    isSlave,
+    deletedTopics,
     settings,
     files,
     clock,

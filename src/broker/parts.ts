@@ -155,6 +155,8 @@ export function runtimeInfoOf(parts: BrokerParts): ReadonlyMap<string, string> {
   for (const [name, { address }] of parts.protocols) info.set(`${name}Address`, address);
   const { openCount } = parts.transactions.transactions;
   if (openCount > 0) info.set("openTransactionCount", String(openCount));
+  const abandonedCount = parts.transactions.abandoned.count;
+  if (abandonedCount > 0) info.set("abandonedTransactionCount", String(abandonedCount));
   const heldGroups = parts.pop.groupsAtLimit().slice(0, MAX_GROUPS_NAMED);
   if (heldGroups.length > 0) info.set(GROUPS_AT_PENDING_LIMIT, heldGroups.join(";"));
   if (parts.mirrors.count > 0) info.set(MIRROR_COUNT, String(parts.mirrors.count));

@@ -230,6 +230,7 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   FIND_JMS_HOLDERS:                         ["json",      "handler",                "nothing", "nothing"],
   FIND_TRACE_EVENTS:                        ["none",      "handler",                "nothing", "nothing"],
   GET_RETAINED_SEGMENTS:                    ["none",      "handler",                "nothing", "nothing"],
+  DECIDE_ABANDONED:                         ["jsonTable", "masterOnly",             "nothing", "nothing"],
   GET_RESET_EFFECT:                         ["jsonTable", "handler",                "nothing", "nothing"],
   GET_MIRRORS:                              ["none",      "masterOnly",             "nothing", "nothing"],
   UPDATE_MIRROR:                            ["jsonTable", "masterOnly",             "nothing", "nothing"],

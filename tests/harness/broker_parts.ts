@@ -183,6 +183,7 @@ export class BrokerParts {
     this.timers = timers;
     const timed = (draft: MessageDraft) => this.timers.draftFor(draft);
     this.transactions = openTransactions({
+      deletedTopics: { ends: new Map() },
       store,
       offsets,
       topics,
@@ -231,7 +232,7 @@ export class BrokerParts {
         })),
         ...queryMessageHandlers({ store, queryMaxCount, indexQueryMaxCount }),
         ...heartbeatHandlers({ clock, clients, groups, topics, filters, settings: now }),
-        ...endTransactionHandlers(this.transactions.end, this.transactions.resumeCheck),
+        ...endTransactionHandlers(this.transactions.end, this.transactions.operatorHandlers),
         ...replyHandlers({
           store,
           durability,

@@ -35,6 +35,9 @@ export function diagnosticsNeeds(cluster: string, consumes: ConsumesTopic): Need
       const letter = { topic: dlqTopicOf(consumerGroup), properties };
       return [onGroup(consumerGroup, ...actions), ...onMessage(letter, actions, consumes)];
     },
+    DECIDE_ABANDONED: (
+      { topic = "", action },
+    ) => [onTopic(topic, "Update"), ...action === "commit" ? [onTopic(topic, "Pub")] : []],
     // These two handlers leave out the messages and groups that the user may not see.
     LOCATE_MESSAGES: ({ topic }) => topic ? [onMessagesOf(topic, ["Sub", "Get"])] : [],
     FIND_TRACE_EVENTS: () => [{ ...ANY_TOPIC, actions: ["Sub", "Get"], isAnyResource: true }],

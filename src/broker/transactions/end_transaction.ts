@@ -28,6 +28,7 @@ import type { MessageDraft } from "../../store/types.ts";
 import { type Call, encodeSuccess, type Operation, RequestCall } from "../call.ts";
 import type { Outcome } from "../durability/durability.ts";
 import { asResponseError, mapStoreErrors, sendAnswer } from "../durability/put_outcome.ts";
+import type { AbandonedTransactions } from "./abandoned.ts";
 import {
   GIVEN_UP_TOPIC,
   type Half,
@@ -53,6 +54,7 @@ export interface EndTransactionOptions {
       onEnd: (outcome: Outcome, counts: boolean) => void,
     ): void;
   };
+  abandoned: AbandonedTransactions;
   metrics: {
     onBegun(topic: string): void;
     onEnded(topic: string, decision: "COMMIT" | "ROLLBACK", bornTimestampMs: number): void;
@@ -68,7 +70,7 @@ export type EndResult = Exclude<Outcome, Error> | void;
 
 export function endTransactionHandlers(
   operation: Operation<EndTransactionRequest, EndResult>,
-  resumeCheck: Handler,
+  operatorHandlers: readonly [number, Handler][],
 ): [number, Handler][] {
   return [
     [RequestCode.END_TRANSACTION, (request) => {
@@ -83,7 +85,7 @@ export function endTransactionHandlers(
       operation(end, new RequestCall(request, encodeEnd));
       return LATER;
     }],
-    [RequestCode.RESUME_CHECK_HALF_MESSAGE, resumeCheck],
+    ...operatorHandlers,
   ];
 }
 
@@ -108,7 +110,10 @@ export function endTransaction(
     const final = isCommit ? options.asStored(toCommitted(half)) : undefined;
     options.transactions.end(end.tranStateTableOffset, final, (outcome, counts) => {
       const decision = isCommit ? "COMMIT" : "ROLLBACK";
-      if (counts) options.metrics.onEnded(half.realTopic, decision, half.record.bornTimestampMs);
+      if (counts) {
+        options.metrics.onEnded(half.realTopic, decision, half.record.bornTimestampMs);
+        options.abandoned.noteEnded(half);
+      }
       // The remoting response reports "stored, but not flushed in time" as success. [RMQ sendFinalMessage]
       if (outcome instanceof Error) call.fail(asResponseError(outcome));
       else call.answer(outcome);
@@ -138,6 +143,12 @@ function requireHalf(options: EndTransactionOptions, end: EndTransactionRequest)
   if (half.record.queueOffset !== end.tranStateTableOffset) {
     throw refused("The transaction state table offset wrong");
   }
+  if (options.abandoned.isOverruled(half)) {
+    throw new ResponseError(
+      ResponseCode.ILLEGAL_OPERATION,
+      "the transaction was abandoned, and an operator has decided or reopened it",
+    );
+  }
   return half;
 }
 
@@ -160,7 +171,10 @@ export function resumeCheck(options: EndTransactionOptions, request: Request): t
   if (half === undefined) throw refused(`${msgId.slice(0, 64)} is not the id of a half message`);
   const appended = mapStoreErrors(() => options.store.append(toRenewed(half, 0)));
   options.durability.when(appended.endOffset, true, (outcome) => {
-    if (!(outcome instanceof Error)) options.metrics.onBegun(half.realTopic);
+    if (!(outcome instanceof Error)) {
+      options.metrics.onBegun(half.realTopic);
+      options.abandoned.noteEnded(half);
+    }
     const answer = sendAnswer(outcome, encodeSuccess());
     request.respond(outcome === "STORED" ? answer : { ...answer, code: ResponseCode.SYSTEM_ERROR });
   });

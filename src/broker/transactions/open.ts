@@ -5,6 +5,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { Perm } from "../../protocol/bodies/topic_config.ts";
 import type { EndTransactionRequest } from "../../protocol/headers/transaction.ts";
+import { RequestCode } from "../../protocol/request_code.ts";
 import type { Connection, HostAddress } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { Files } from "../../store/files/files.ts";
@@ -18,7 +19,9 @@ import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
+import { type AbandonedOptions, AbandonedTransactions } from "./abandoned.ts";
 import { TransactionCheck } from "./check.ts";
+import { decideAbandoned } from "./decide_abandoned.ts";
 import {
   type EndResult,
   endTransaction,
@@ -30,11 +33,12 @@ import type { CheckSettings } from "./judge.ts";
 import type { OpLogSettings } from "./op_log.ts";
 import { countOpenTransactions } from "./open_counts.ts";
 import { TransactionMetrics } from "./transaction_metrics.ts";
-import { Transactions } from "./transactions.ts";
+import { Transactions, type TransactionsOptions } from "./transactions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export interface TransactionParts extends Pick<EndTransactionOptions, "isGenuine"> {
+export interface TransactionParts
+  extends Pick<EndTransactionOptions, "isGenuine">, Pick<AbandonedOptions, "deletedTopics" | "isSlave"> {
   files: Files;
   /** The `config` folder of the store. */
   directory: string;
@@ -56,7 +60,8 @@ export interface TransactionParts extends Pick<EndTransactionOptions, "isGenuine
 
 export interface TransactionService {
   readonly end: Operation<EndTransactionRequest, EndResult>;
-  readonly resumeCheck: Handler;
+  readonly operatorHandlers: readonly [number, Handler][];
+  readonly abandoned: AbandonedTransactions;
   readonly transactions: Transactions;
   readonly metrics: TransactionMetrics;
   start(): void;
@@ -67,7 +72,7 @@ export function openTransactions(parts: TransactionParts): TransactionService {
   const { clients, durability, clock, settings } = parts;
   const file = new JsonFile(parts.files, clock, join(parts.directory, "transactionMetrics"));
   const metrics = new TransactionMetrics(file, clock);
-  const transactions = new Transactions({
+  const logParts: TransactionsOptions = {
     store: parts.store,
     offsets: parts.offsets,
     statistics: parts.statistics,
@@ -76,6 +81,14 @@ export function openTransactions(parts: TransactionParts): TransactionService {
     storeHost: parts.storeHost,
     settings,
     whenStored: (endOffset, settle) => durability.when(endOffset, true, settle),
+  };
+  const transactions = new Transactions(logParts);
+  const abandoned = new AbandonedTransactions({
+    ...logParts,
+    store: parts.store,
+    topics: parts.topics,
+    deletedTopics: parts.deletedTopics,
+    isSlave: parts.isSlave,
   });
   const check = new TransactionCheck({
     store: parts.store,
@@ -85,13 +98,28 @@ export function openTransactions(parts: TransactionParts): TransactionService {
     brokerName: parts.brokerName,
     settings,
     transactions,
-    metrics,
+    metrics: {
+      onGivenUp(topic) {
+        metrics.onGivenUp(topic);
+        abandoned.refresh();
+      },
+    },
     producers: clients,
     makeGivenUpTopic: () =>
       parts.topics.createForSendBack(GIVEN_UP_TOPIC, { queueCount: 1, perm: Perm.READ | Perm.WRITE }),
   });
   const { store, isGenuine, asStored } = parts;
-  const options = { settings, clock, store, durability, isGenuine, asStored, transactions, metrics };
+  const options = {
+    settings,
+    clock,
+    store,
+    durability,
+    isGenuine,
+    asStored,
+    transactions,
+    abandoned,
+    metrics,
+  };
   let saveTimer: Timer | undefined;
   let isStopped = false;
   /** The saved counts are old after a crash, and a new master has none. */
@@ -114,12 +142,17 @@ export function openTransactions(parts: TransactionParts): TransactionService {
   };
   return {
     end: operationOf(options, endTransaction),
-    resumeCheck: (request) => resumeCheck(options, request),
+    operatorHandlers: [
+      [RequestCode.RESUME_CHECK_HALF_MESSAGE, (request) => resumeCheck(options, request)],
+      [RequestCode.DECIDE_ABANDONED, (request) => decideAbandoned(options, request)],
+    ],
+    abandoned,
     transactions,
     metrics,
     start() {
       transactions.start();
       check.start();
+      abandoned.start();
       saveTimer = clock.every(settings().transactionMetricsFlushIntervalMs, () => void saveMetrics());
       correcting = correctMetrics().catch((error) =>
         logger.warn("cannot count the open transactions: {error}", { error })
@@ -129,6 +162,7 @@ export function openTransactions(parts: TransactionParts): TransactionService {
       isStopped = true;
       saveTimer?.cancel();
       await check.stop();
+      await abandoned.stop();
       await transactions.stop();
       await correcting;
       await saveMetrics();

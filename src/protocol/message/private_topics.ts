@@ -8,6 +8,8 @@
 export const DELIVERY_TOPIC = "rmq_sys_delivery~state";
 /** Which dead letters were resent or dropped, and which messages were skipped. */
 export const DECISIONS_TOPIC = "rmq_sys_delivery~decisions";
+/** Which abandoned transactions are decided, or were stored again. */
+export const CLOSED_ABANDONED_TOPIC = "rmq_sys_delivery~abandoned";
 /** How far mirrors have copied to this broker. */
 export const MIRROR_STATE_TOPIC = "rmq_sys_delivery~mirrors";
 /** The delayed and timed messages of mirrored brokers, until a cutover. */
@@ -34,6 +36,7 @@ export function isPrivateQueueName(name: string): boolean {
 export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
   [DELIVERY_TOPIC, 0x726d716a],
   [DECISIONS_TOPIC, 0x726d7164],
+  [CLOSED_ABANDONED_TOPIC, 0x726d7161],
   [MIRROR_STATE_TOPIC, 0x726d716d],
   [MIRROR_WAITING_TOPIC, 0x726d7177],
 ]);

@@ -226,6 +226,8 @@ test("a question about a group or a message needs the rights on both, and one ab
     ["GET_TOPIC_EXTRAS", { topic: "t" }, "Get Topic:t"],
     ["SKIP_MESSAGE", ofGroup, "Update Group:g, Update Topic:t"],
     ["LIST_SETTLED_LETTERS", ofGroup, "Sub|Get Topic:%DLQ%g or Get|Get Group:g"],
+    ["DECIDE_ABANDONED", { topic: "t", action: "drop" }, "Update Topic:t"],
+    ["DECIDE_ABANDONED", { topic: "t", action: "commit" }, "Update Topic:t, Pub Topic:t"],
     ["SETTLE_DEAD_LETTERS", { ...ofGroup, action: "drop" }, "Update Group:g"],
     [
       "SETTLE_DEAD_LETTERS",

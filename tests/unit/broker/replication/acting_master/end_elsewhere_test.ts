@@ -46,7 +46,7 @@ function asking(answer: number | Error, isHandedOver = true) {
       },
     },
   });
-  const dispatch = new Dispatch(new Map(endTransactionHandlers(end, () => assert.fail("not requested"))));
+  const dispatch = new Dispatch(new Map(endTransactionHandlers(end, [])));
   const ask = async (given: Record<string, string> = {}) => {
     const fields = {
       producerGroup: "p",
