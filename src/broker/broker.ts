@@ -15,6 +15,7 @@ import { startMetrics } from "./metrics/metrics.ts";
 import { type OpenedParts, openParts, type PartsOptions } from "./open_parts.ts";
 import { openOperations } from "./operations.ts";
 import { runtimeInfoOf } from "./parts.ts";
+import { startReopeningSlave } from "./replication/classic/reopening_slave.ts";
 import { openServers, type ServerOptions } from "./servers.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -26,6 +27,8 @@ export interface BrokerOptions extends ServerOptions, PartsOptions {
   acceptCounts?: AcceptCounts;
   files?: Files;
   clock?: Clock;
+  /** Set for each opening of a classic slave. */
+  reopen?: () => void;
 }
 
 export interface RunningBroker {
@@ -55,6 +58,9 @@ export async function startBroker(options: BrokerOptions): Promise<RunningBroker
     const { startMember } = await import("./replication/controlled/start.ts");
     return await startMember<BrokerOptions, RunningBroker>({ ...options, files, clock }, startBroker);
   }
+  if (!settings().controllerMode && settings().brokerRole === "SLAVE" && options.reopen === undefined) {
+    return await startReopeningSlave(clock, (reopen) => startBroker({ ...options, acceptCounts, reopen }));
+  }
   const steps: (() => unknown)[] = [];
   let stopping: Promise<void> | undefined;
   const stop = () => {
@@ -67,6 +73,7 @@ export async function startBroker(options: BrokerOptions): Promise<RunningBroker
       files,
       clock,
       acceptCounts,
+      reopen: options.reopen,
       onStop: (step) => void steps.push(step),
     });
     return { ...await serve(await openParts(context, options), options), stop };

@@ -76,10 +76,12 @@ export interface BrokerContext {
   readonly protocols: Map<string, ProtocolReport>;
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
   readonly onStop: (step: () => unknown) => void;
+  /** Stops a classic slave, and opens it again. */
+  readonly reopen?: (() => void) | undefined;
 }
 
 export async function openContext(
-  given: Pick<BrokerContext, "settings" | "files" | "clock" | "onStop" | "acceptCounts">,
+  given: Pick<BrokerContext, "settings" | "files" | "clock" | "onStop" | "acceptCounts" | "reopen">,
 ): Promise<BrokerContext> {
   const { advertisedHost, listenPort, storeDirectory, brokerRole } = given.settings();
   const storeHost = await resolveHost(advertisedHost, listenPort);

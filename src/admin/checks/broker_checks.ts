@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Checks one broker by what it reports, or by how asking it has failed. */
+import { printable } from "../../base/text/printable.ts";
 import type { BrokerHealth, Obstacle } from "../../protocol/bodies/broker_health.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -89,6 +90,10 @@ function* healthChecks(broker: string, health: BrokerHealth): Generator<ClusterF
   const code = obstacle && OBSTACLE_CODES[obstacle.cause];
   if (code !== undefined) yield clusterFinding(code, { broker, error: obstacle!.text });
   if (otherMasterCount > 0 && code !== "twoMasters") yield clusterFinding("twoMasters", { broker });
+  for (const { path, sizeBytes, mayBeOnlyCopy } of health.asideStores) {
+    const values = { broker, path: printable(path), megabytes: Math.ceil(sizeBytes / 2 ** 20) };
+    yield clusterFinding(mayBeOnlyCopy ? "asideStoreKept" : "asideStoreExpiring", values);
+  }
   if (count > 0) yield clusterFinding("mqttPaused", { broker, count });
   if (endMs !== undefined && endMs < Date.now() + CERTIFICATE_WARNING_MS) {
     const date = new Date(endMs).toISOString().split("T")[0];

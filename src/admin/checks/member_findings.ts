@@ -11,6 +11,10 @@ const RENEW = [
   "Replace its certificate and key files. The broker reloads them without a restart.",
   "请更换其证书和私钥文件。Broker 会自动重新加载，无需重启。",
 ] as const;
+const SET_ASIDE = [
+  "fell behind the start of its master's log, and has set its old store aside in {path} ({megabytes:count} MiB)",
+  "落后于主节点日志的起点，已将旧存储移至 {path}（{megabytes:count} MiB）",
+] as const;
 
 export const MEMBER_KINDS = {
   sendsLackSlaves: {
@@ -153,6 +157,24 @@ export const MEMBER_KINDS = {
     subject,
     finding: ["its TLS certificate expires on {date}", "TLS 证书将于 {date} 过期"],
     advice: RENEW,
+  },
+  asideStoreKept: {
+    state: "warning",
+    subject,
+    finding: SET_ASIDE,
+    advice: [
+      "It may hold messages that no other member has, so it stays until you delete it; see docs/on-call/slave.md.",
+      "其中可能有其他成员没有的消息，因此会一直保留，直到您删除它；参见 docs/on-call/slave.md。",
+    ],
+  },
+  asideStoreExpiring: {
+    state: "warning",
+    subject,
+    finding: SET_ASIDE,
+    advice: [
+      "Its master has deleted these messages early. They expire here after fileReservedTime; delete them sooner if the disk needs the room.",
+      "主节点已提前删除了这些消息。它们在此处将于 fileReservedTime 后过期；如磁盘空间不足，可提前删除。",
+    ],
   },
   timersLate: {
     state: "warning",

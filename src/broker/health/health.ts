@@ -23,6 +23,7 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
 import { connectedProxies, showsProxy } from "../clients/connected_requests.ts";
 import type { BrokerContext } from "../context.ts";
+import { AsideStores } from "../state/aside_stores.ts";
 import { JsonFile } from "../state/json_file.ts";
 import type { Diagnostics } from "../diagnostics/diagnostics.ts";
 import type { PositionSources } from "../diagnostics/positions.ts";
@@ -85,9 +86,11 @@ export class Health {
   readonly groups: GroupWatch;
   readonly deleted: DeletedUnread;
   readonly #parts: HealthParts;
+  readonly #aside: AsideStores;
 
   constructor(parts: HealthParts) {
     this.#parts = parts;
+    this.#aside = new AsideStores(parts);
     const { files, clock, settings, replicaSet, onStop } = parts;
     const isCopy = () => replicaSet.isCopy;
     const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "deleted_unread.json"));
@@ -233,6 +236,7 @@ export class Health {
     return {
       ...shown,
       roleProblem: replicaSet.problem,
+      asideStores: this.#aside.left,
       otherMasterCount: replicaSet.otherMasterCount,
       certificateExpiryMs: Number.isFinite(certificateExpiryMs) ? certificateExpiryMs : undefined,
       pausedMqttSubscriptions: protocols.get("mqtt")?.pausedSubscriptions?.() ?? 0,

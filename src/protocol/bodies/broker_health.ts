@@ -152,6 +152,7 @@ export interface BrokerHealth {
   readonly obstacle: Obstacle | undefined;
   /** Why a slave does not follow, or a member can't fill its role. */
   readonly roleProblem: string | undefined;
+  readonly asideStores: readonly { path: string; sizeBytes: number; mayBeOnlyCopy: boolean }[];
   readonly otherMasterCount: number;
   readonly certificateExpiryMs: number | undefined;
   readonly pausedMqttSubscriptions: number;
@@ -189,6 +190,11 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
     obstacle: cause &&
       { cause, text: asText(obstacle.text, ""), slaveProblem: decodeSlaveProblem(obstacle.slaveProblem) },
     roleProblem: asText(object.roleProblem),
+    asideStores: asArray(object.asideStores).map(asObject).map(({ path, sizeBytes, mayBeOnlyCopy }) => ({
+      path: asText(path, ""),
+      sizeBytes: asInteger(sizeBytes, 0),
+      mayBeOnlyCopy: mayBeOnlyCopy === true,
+    })),
     otherMasterCount: asInteger(object.otherMasterCount, 0),
     certificateExpiryMs: asInteger(object.certificateExpiryMs, 0) || undefined,
     pausedMqttSubscriptions: asInteger(object.pausedMqttSubscriptions, 0),

@@ -19,6 +19,7 @@ import type { Files } from "../files/files.ts";
 import { type LogPlaces, openLogDirectories } from "../files/log_directories.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
 import { finishExchange } from "../index/index_exchange.ts";
+import { setAsideIfPlanned } from "./set_aside.ts";
 import { rejectUnsupported, warnOfUnusedData } from "./store_contents.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -60,6 +61,7 @@ export class StoreDirectory {
       lock = files.isOnDisk && !options.isImporting ? await lockFile(lockPath) : undefined;
       if (!options.isImporting) rejectUnsupported(files, storeDirectory);
       warnOfUnusedData(files, storeDirectory);
+      await setAsideIfPlanned(options);
       return new StoreDirectory(options, { lock, logLock }, lastLockedMs);
     } catch (error) {
       lock?.release();

@@ -2,6 +2,7 @@
 /** Opens what makes a broker a member of its replica set. */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { planSetAside } from "../../../store/checkpoint/set_aside.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { BrokerContext } from "../../context.ts";
 import { highestOffsetOf } from "../../pop/apache/revive_log.ts";
@@ -82,6 +83,7 @@ export function openReplicaSet(
     & Pick<ReplicaSetOptions, "serving" | "network" | "modes" | "accessCopySteps">,
   acting: () => { readonly isBusy: boolean; look(): void } | undefined,
 ): ReplicaSet {
+  const { files, reopen } = context;
   const replicaSet = new ReplicaSet({
     clock: context.clock,
     client: context.client,
@@ -107,6 +109,10 @@ export function openReplicaSet(
     leaveNameServers: () => parts.registration.leave(),
     isActing: () => acting()?.isBusy ?? false,
     onMasterKnown: () => acting()?.look(),
+    onExpired: reopen && ((log) => {
+      planSetAside({ ...context.settings(), files }, log);
+      reopen();
+    }),
   });
   parts.nameServerEvents.on("answer", (nameServer, answer) => replicaSet.answered(nameServer, answer));
   parts.nameServerEvents.on("lost", (nameServer) => replicaSet.lostNameServer(nameServer));

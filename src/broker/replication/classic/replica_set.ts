@@ -14,6 +14,7 @@ import type { RemotingClient } from "../../../remoting/client.ts";
 import { formatAddress } from "../../../remoting/connection.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
 import { type MasterStream, type Network, ReplicationMaster, ReplicationSlave } from "../log_shipping/mod.ts";
+import type { OldLog } from "../../../store/checkpoint/set_aside.ts";
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { CopyStep } from "../../state/copy_step.ts";
@@ -80,6 +81,8 @@ export interface ReplicaSetOptions extends ReplicaParts {
   isActing: () => boolean;
   /** Called after each registration response. */
   onMasterKnown: () => void;
+  /** See `ReplicationSlaveOptions.onExpired`. */
+  onExpired: ((log: OldLog) => void) | undefined;
 }
 
 /** How often a master refreshes its slaves' addresses. */
@@ -120,7 +123,11 @@ export class ReplicaSet {
       return;
     }
     store.becomeCopy();
-    const log = new ReplicationSlave({ ...followingOptions(options), hasOtherLog: masterNote?.hasOtherLog });
+    const log = new ReplicationSlave({
+      ...followingOptions(options),
+      hasOtherLog: masterNote?.hasOtherLog,
+      onExpired: options.onExpired,
+    });
     if (masterNote?.hasOtherLog) {
       logger.error(
         "this log had diverged from the master's at the last comparison: consumers are not served here until " +

@@ -42,13 +42,14 @@ export class EpochFile implements EpochStore {
     return this.#entries.at(-1)?.epoch ?? -1;
   }
 
-  /** Starts a master's epoch at the end of the log. The first epoch also covers what a classic broker wrote. */
+  /**
+   * Starts a master's epoch at the end of the log. The first epoch also covers what a classic broker wrote.
+   * Expired epochs stay while there is room: they tell a member that was long away how much of its log the set had.
+   */
   begin(epoch: number, { minPhysicalOffset, maxPhysicalOffset }: LogRange): void {
     const startOffset = this.#entries.length === 0 ? minPhysicalOffset : maxPhysicalOffset;
-    const all = [...this.#entries, { epoch, startOffset }];
-    const kept = all.filter((entry, index) =>
-      entry.startOffset >= minPhysicalOffset || (all[index + 1]?.startOffset ?? Infinity) > minPhysicalOffset
-    );
+    const kept = [...this.#entries, { epoch, startOffset }];
+    if (kept.length > MAX_EPOCHS && kept[1].startOffset <= minPhysicalOffset) kept.shift();
     if (kept.length > MAX_EPOCHS) {
       // An entry without messages proves least. Without one, the second oldest epoch joins the oldest.
       const empty = kept.findIndex((entry, index) => entry.startOffset === kept[index + 1]?.startOffset);

@@ -12,6 +12,7 @@ import { type FollowerState, type Network, ReplicationSlave } from "../log_shipp
 import type { EpochStore } from "../log_shipping/controlled/epochs.ts";
 import { SetSlaveStream } from "../log_shipping/controlled/slave_stream.ts";
 import type { Hello } from "../log_shipping/controlled/wire.ts";
+import type { OldLog } from "../../../store/checkpoint/set_aside.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { LogCut } from "../../../store/recovery/log_cut.ts";
 import { probeOf } from "../classic/slave.ts";
@@ -42,6 +43,8 @@ export interface FollowingOptions {
   newClient: () => PeerClient;
   /** The broker must be reopened with this cut. */
   onDiverged: (cut: LogCut) => void;
+  /** The broker must be reopened with an empty log. */
+  onExpired: (log: OldLog) => void;
   onCaughtUp: () => void;
   /** Called when `state.phase` changes. */
   onChange: () => void;
@@ -80,6 +83,7 @@ export class LogFollower {
       heartbeatIntervalMs: settings.haHeartbeatIntervalMs,
       housekeepingIntervalMs: settings.haHousekeepingIntervalMs,
       startAtLastFile: false,
+      onExpired: options.onExpired,
     });
     this.#log.onPhase(options.onChange);
   }

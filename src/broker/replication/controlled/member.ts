@@ -63,6 +63,8 @@ export class SetMember {
   #state: SetState | undefined;
   #cutOffset: number | undefined;
   #lastCutOffset: number | undefined;
+  /** The next opening sets the log aside, so it must not be a master's. */
+  #hasExpiredLog = false;
   #problem: { readonly text: string; readonly loggedMs: number } | undefined;
   #steppedMs = -Infinity;
   #listedMs = -Infinity;
@@ -196,6 +198,7 @@ export class SetMember {
   }
 
   async #step(): Promise<void> {
+    if (this.#hasExpiredLog) await this.#reopen(undefined, "opening the broker with an empty log");
     if (this.#broker === undefined || this.#cutOffset !== undefined) await this.#reopenAfterTrouble();
     const state = await this.#link.state().catch(async (error: Error) => {
       const mayBeSilent = this.#state === undefined || this.#role.note.mayLackEnd;
@@ -230,6 +233,7 @@ export class SetMember {
       }
     }
     await this.#candidacy.review(role, id, state);
+    if (this.#hasExpiredLog) return;
     const isElected = isNamed && !role.note.mayLackEnd &&
       masterEpoch > Math.max(role.note.masterEpoch, role.epochs.lastEpoch) &&
       state.syncStateSet.every((member) => member === id);
@@ -290,6 +294,7 @@ export class SetMember {
     if (isRoleChange) this.roleChangeCount++;
     this.#broker = undefined;
     this.#cutOffset = undefined;
+    this.#hasExpiredLog = false;
     this.#role.leave("this broker is no longer master");
     // The broker has logged the error, and the next opening checks the store.
     await broker?.stop(true).catch(() => {});
@@ -313,6 +318,10 @@ export class SetMember {
       reachesController: () => this.#link.isReachable,
       onElectable: () => this.#link.heartbeats.start(),
       onFollowingChange: () => this.#tickSoon(),
+      onExpired: () => {
+        this.#hasExpiredLog = true;
+        this.wake();
+      },
       onDiverged: ({ offset }: { offset: number }) => {
         this.#cutOffset = offset;
         this.wake();

@@ -7,6 +7,7 @@ import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
 import type { MasterStream, Network } from "../log_shipping/mod.ts";
 import { CLOSED_STREAM } from "../log_shipping/controlled/master_stream.ts";
+import { planSetAside } from "../../../store/checkpoint/set_aside.ts";
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { LogCut } from "../../../store/recovery/log_cut.ts";
@@ -37,6 +38,8 @@ export interface MemberRoleOptions extends MemberContext {
   /** The connection to the master has begun or ended. */
   readonly onFollowingChange: () => void;
   readonly onDiverged: (cut: LogCut) => void;
+  /** The next opening sets the log aside. */
+  readonly onExpired: () => void;
   /** A log that may have lost its end is complete again. */
   readonly onElectable: () => void;
 }
@@ -87,6 +90,12 @@ export class MemberRole {
       onDiverged: (cut) => {
         store.cutOnClose(cut);
         options.onDiverged(cut);
+      },
+      onExpired: (log) => {
+        // Without epochs, the next opening knows that this member has lost its log.
+        epochs.replace([]);
+        planSetAside({ ...settings, files }, log);
+        options.onExpired();
       },
       onCaughtUp: () => {
         if (!this.note.mayLackEnd) return;

@@ -6,12 +6,16 @@
  * A diverged log is never truncated: it may hold acknowledged messages that the master has lost.
  */
 import { Buffer } from "node:buffer";
+import type { OldLog } from "../../../store/checkpoint/set_aside.ts";
 import type { MasterProbe, ReplicaLog } from "./types.ts";
 
-/** The offset at which to resume, or the reason not to. */
+/**
+ * The offset at which to resume, or the reason not to. `expired`: the master has deleted the part at which this log
+ * could continue, so the slave must copy anew.
+ */
 export type Comparison =
   | { fits: true; startOffset: number; masterEnd: number }
-  | { fits: false; problem: string };
+  | { fits: false; problem: string; expired?: OldLog };
 
 export interface ComparisonOptions {
   store: ReplicaLog;
@@ -49,11 +53,13 @@ export async function compareWithMaster(options: ComparisonOptions): Promise<Com
   if (own > endOffset) {
     return mismatch(`this slave's log ends at offset ${own}, its master's at ${endOffset}. ${HAS_MORE}`);
   }
-  if (own < minOffset) {
-    return mismatch(
-      `this slave's log ends at offset ${own}, and its master has deleted everything before ${minOffset}, ` +
-        "so there would be a gap. To resynchronize, stop this slave, move its store away and start it again",
-    );
+  if (own < minOffset && !wasRefused) {
+    return {
+      fits: false,
+      problem:
+        `this slave's log ends at offset ${own}, and its master has deleted everything before ${minOffset}`,
+      expired: { sharedOffset: 0, endOffset: own },
+    };
   }
   const resume: Comparison = { fits: true, startOffset: own, masterEnd: endOffset };
   const last = store.lastRecordOffset;

@@ -10,6 +10,7 @@ import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { backoffMs } from "../../../base/loop/backoff.ts";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import type { OldLog } from "../../../store/checkpoint/set_aside.ts";
 import { compareWithMaster } from "./comparison.ts";
 import { checkPeriodMs, isHeartbeatDue } from "./keep_alive.ts";
 import type { BytePipe, Network } from "./pipe.ts";
@@ -61,6 +62,8 @@ export interface ReplicationSlaveOptions {
    */
   hasOtherLog?: boolean | undefined;
   network?: Network | undefined;
+  /** The log can't be continued, and the broker must reopen with an empty one. Called again if it throws. */
+  onExpired?: ((log: OldLog) => void) | undefined;
   /** The default is the classic stream. */
   stream?: SlaveStream | undefined;
 }
@@ -189,7 +192,7 @@ export class ReplicationSlave {
 
   /** Compares the logs, connects and sends the first report. */
   async #connect(attempt: number): Promise<void> {
-    const { store, startAtLastFile, stream } = this.#options;
+    const { store, startAtLastFile, stream, onExpired } = this.#options;
     const { haAddress, probe } = this.#master!;
     const connect = (address: string) => this.#network.connect(address, CONNECT_TIMEOUT_MS);
     const isOver = () => attempt !== this.#attempt;
@@ -203,7 +206,13 @@ export class ReplicationSlave {
     const compared: StreamOpening = await (stream?.open({ probe, connect, check }) ??
       compareWithMaster({ store, probe, startAtLastFile, wasRefused }));
     if (isOver()) return compared.pipe?.close();
-    if (!compared.fits) return this.#refuse(compared.problem);
+    if (!compared.fits) {
+      const { problem, expired } = compared;
+      if (expired === undefined || onExpired === undefined) return this.#refuse(problem);
+      onExpired(expired);
+      logger.warn("{problem}, so this slave copies the master's log anew", { problem });
+      return this.close();
+    }
     this.#differences = 0;
     if (wasRefused) {
       this.#problem = undefined;

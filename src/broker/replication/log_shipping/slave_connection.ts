@@ -199,7 +199,7 @@ export class SlaveConnection implements Transfer {
     } else if (report < minOffset) {
       return this.#close(
         `it has the log up to offset ${report}, but the next bytes have been deleted here (the log begins at ` +
-          `${minOffset}). To resynchronize, stop the slave, move its store away and start it again`,
+          `${minOffset}). A slave of Apache, or of rmq before 0.4.0, needs an empty store`,
         "error",
       );
     }

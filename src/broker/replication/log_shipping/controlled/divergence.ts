@@ -5,6 +5,7 @@
  * previous one did.
  */
 import { Buffer } from "node:buffer";
+import type { OldLog } from "../../../../store/checkpoint/set_aside.ts";
 import type { MasterProbe } from "../types.ts";
 import { commonEnd, describeEpochs, type Epoch, type EpochHistory } from "./epochs.ts";
 
@@ -24,7 +25,7 @@ export interface MasterLog extends EpochHistory, Pick<MasterProbe, "record"> {
 export type Divergence =
   /** The logs are equal up to `offset`. `isSurprise`: the epochs promised more. */
   | { readonly offset: number; readonly isSurprise: boolean }
-  | { readonly problem: string };
+  | { readonly problem: string; readonly expired?: OldLog };
 
 const START_ANEW = "stop this broker, move its store away and start it again";
 
@@ -40,11 +41,13 @@ export async function findDivergence(
   const proposed = commonEnd({ epochs, endOffset: ownEnd }, master);
   const guess = proposed ?? limit;
   if (guess < floor) {
-    return {
-      problem:
-        `the two logs agree up to offset ${guess} at most, but only the part from ${floor} on is left ` +
-        `on both. To copy the master's log, ${START_ANEW}`,
-    };
+    const problem =
+      `the two logs agree up to offset ${guess} at most, and the log before offset ${floor} has ` +
+      "expired on one broker";
+    // A master with a shorter log of other epochs may have started with an empty store by mistake.
+    return proposed === undefined && ownEnd > master.endOffset
+      ? { problem: `${problem}. To copy the master's log, ${START_ANEW}` }
+      : { problem, expired: { sharedOffset: proposed ?? 0, endOffset: ownEnd } };
   }
   const comparison = new Comparison(log, master, floor);
   const isRight = await comparison.isEqualUpTo(guess) &&

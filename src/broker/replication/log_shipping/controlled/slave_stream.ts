@@ -108,7 +108,7 @@ export class SetSlaveStream implements SlaveStream {
     attempt.check();
     const found = await findDivergence(store, epochs.entries, { ...master, minOffset, record });
     attempt.check();
-    if ("problem" in found) return { fits: false, problem: found.problem };
+    if ("problem" in found) return { fits: false, ...found };
     const { offset, isSurprise } = found;
     const isCertain = !isSurprise || offset === this.#surprise;
     this.#surprise = isSurprise ? offset : undefined;

@@ -22,9 +22,9 @@ test("epochs cover the log from its start to its end, and no further", () => {
   for (const [epoch, end] of [[1, 50], [2, 50], [4, 50], [5, 90]]) file.begin(epoch, log(end, 10));
   assert.equal(epochsIn(files), "1-10, 2-50, 4-50, 5-90");
   file.begin(6, log(200, 60));
-  assert.equal(epochsIn(files), "4-50, 5-90, 6-200");
-  assert.equal(epochsIn(files, 90), "4-50, 5-90");
-  assert.equal(epochsIn(files), "4-50, 5-90");
+  assert.equal(epochsIn(files), "1-10, 2-50, 4-50, 5-90, 6-200");
+  assert.equal(epochsIn(files, 90), "1-10, 2-50, 4-50, 5-90");
+  assert.equal(epochsIn(files), "1-10, 2-50, 4-50, 5-90");
 });
 
 test("the list stays as short as Apache needs, at the cost of epochs without messages", () => {
@@ -93,11 +93,11 @@ test("an emptied list leaves no backup that Apache would read, and an unchanged 
   assert.deepEqual([files.list("/store"), epochsIn(files)], [["file"], "none"]);
 });
 
-test("an epoch goes once the log begins at its end, and a full list without an empty epoch loses its second", () => {
+test("a full list loses an expired epoch, or else an empty one, or else its second", () => {
   const file = new EpochFile(new MemoryFiles(), PATH, log(0));
-  file.replace([{ epoch: 1, startOffset: 0 }, { epoch: 2, startOffset: 50 }]);
-  file.begin(3, log(90, 50));
-  assert.equal(describeEpochs(file.entries), "2-50, 3-90");
+  file.replace(Array.from({ length: 1000 }, (_, epoch) => ({ epoch, startOffset: epoch })));
+  file.begin(1000, log(5000, 1));
+  assert.equal(describeEpochs(file.entries.slice(0, 2)), "1-1, 2-2");
   const firstAfter = (length: number, startOf: (epoch: number) => number) => {
     file.replace(Array.from({ length }, (_, epoch) => ({ epoch, startOffset: startOf(epoch) })));
     file.begin(length, log(5000));

@@ -57,7 +57,8 @@ test("a slave with a log follows only if that ends within the master's", async (
   assert.equal(await outcomeOf([0, 450], [200, 450]), "450 to 450");
   assert.match(await outcomeOf([0, 451], [200, 450]), /ends at offset 451, its master's at 450/);
   assert.equal(await outcomeOf([0, 200], [200, 450], { theirs: null }), "200 to 450");
-  assert.match(await outcomeOf([0, 199], [200, 450]), /there would be a gap/);
+  assert.match(await outcomeOf([0, 199], [200, 450]), /has deleted everything before 200/);
+  assert.match(await outcomeOf([0, 199], [200, 450], { wasRefused: true }), /has deleted the common range/);
 });
 
 test("a slave's last record must equal the master's, and a refusal outlasts that record's expiry", async () => {

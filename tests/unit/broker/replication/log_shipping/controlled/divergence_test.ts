@@ -69,9 +69,14 @@ test("a log without a common epoch may follow, but is not cut", async () => {
   await withLogs(3, [0, 5, 5], (_, find) => isRefused(find(epochs([1, 0]), epochs([9, 0]))));
 });
 
-test("a log that ends before the master's begins is refused", () =>
-  withLogs(4, [2, 0, 20], async (_, find) => {
-    assert.match(JSON.stringify(await find(epochs([1, 0]), epochs([1, 0]), 32768)), /move its store away/);
+test("a log that parts before the master's begins has expired, and is shared as far as epochs prove", () =>
+  withLogs(4, [2, 1, 20], async (fork, find) => {
+    const sharedWith = async (theirs: Epoch[]) => {
+      const found = await find(epochs([1, 0]), theirs, 32768);
+      return "expired" in found && found.expired?.sharedOffset;
+    };
+    assert.equal(await sharedWith(epochs([1, 0], [2, fork])), fork);
+    assert.equal(await sharedWith(epochs([3, 32768])), 0);
   }));
 
 /** Each letter is a record of 10 bytes, and a dot is filler. Files have 40 bytes. */

@@ -169,7 +169,7 @@ test("a slave leaves a master of an unknown epoch, one that does not answer, and
   const opening = await slave.open("abcdef", "1-0", undefined, 400);
   assert.match(
     !opening.fits ? opening.problem : "",
-    /up to offset 300 at most, but only the part from 400 on/,
+    /up to offset 300 at most, and the log before offset 400 has expired/,
   );
   assert.deepEqual(slave.pipe.calls, ["close"]);
   slave.isCancelled = true;
