@@ -24,6 +24,7 @@ const SCENARIOS = {
   acknowledgementModes: "every acknowledgement mode, and recover",
   transactions: "a transacted session commits and rolls back sends and receipts",
   rollbackAfterReconnect: "a rollback after a reconnect strands no prefetched message",
+  rollbackFirst: "a session that begins with a rollback can leave one of its consumers unread",
   deadLetters: "a message that fails 17 times becomes a dead letter",
   maxRedeliveries: "a message that Qpid gives up becomes a dead letter, which says why",
   orderAcrossProducers: "a queue keeps its order with a connection for each message",

@@ -136,6 +136,7 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
     const credit = numberOf(fields[FlowField.CREDIT]);
     if (credit !== undefined) this.#credit = Math.max(0, (credit >>> 0) - inTransit);
     const isDrain = isTrue(fields[FlowField.DRAIN]);
+    if (isDrain) this.session.rollbackWatch.onDrain(this);
     this.#drain = isDrain ? { deliveryCount: this.#deliveryCount, isSearching: false } : undefined;
     if (isEcho && !isDrain && this.isActive) this.#sendFlow(false);
     this.resume();

@@ -44,7 +44,7 @@ export class CoordinatorLink extends ReceivingLink {
       const code = codeOf(command.descriptor);
       if (code === Code["amqp:discharge:list"]) {
         const isCommit = !isTrue(second);
-        if (isCommit) rollbackWatch.onWork();
+        if (isCommit) rollbackWatch.onCommit();
         return { stored: transactions.discharge(transactionIdOf(first), isCommit) };
       }
       if (code !== Code["amqp:declare:list"]) {

@@ -46,7 +46,7 @@ export class ProducerLink extends ReceivingLink {
   protected onDelivery(delivery: Delivery): void {
     const { intake, transactions, quotas } = this.session.connection;
     const { transactionId } = delivery;
-    this.session.rollbackWatch.onWork();
+    this.session.rollbackWatch.onSend();
     const concluded = intake.inOrder(delivery, async () => {
       const { topic, info, draft } = await this.#prepare(delivery).catch((error) => {
         // A client may not wait for the outcome of a send, and must not commit without it.

@@ -266,7 +266,6 @@ export class Session implements OwningSession {
     const { outcome = isSettled ? "failed" : undefined, ...details } = this.#stateOf(state);
     const { transactionId, rejection, isUndeliverableHere } = details;
     if (outcome === undefined) return;
-    this.rollbackWatch.onWork();
     const ids = span < this.#unsettled.size
       ? Array.from({ length: span + 1 }, (_, at) => (first + at) >>> 0)
       : [...this.#unsettled.keys()].filter((id) => (id - first) >>> 0 <= span);
@@ -283,6 +282,7 @@ export class Session implements OwningSession {
       const { link, held } = this.#unsettled.get(id) ?? {};
       if (link === undefined || held === undefined) continue;
       this.#unsettled.delete(id);
+      this.rollbackWatch.onSettled(link);
       link.onSettled(id, held, transactionId !== undefined);
       if (isUndeliverableHere) link.bar(held);
       held.rejection = rejection ? `the consumer rejected it: ${rejection}` : undefined;

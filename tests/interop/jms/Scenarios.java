@@ -500,6 +500,25 @@ public class Scenarios {
         while (!missing.isEmpty()) missing.remove(bodyOf(next(consumer)));
     }
 
+    /** Works for longer than the brokers' amqpInvisibleTimeMs. */
+    void rollbackFirst() throws Exception {
+        Session session = session(Session.SESSION_TRANSACTED);
+        Queue busy = session.createQueue(name), unread = session.createQueue(name + "-unread");
+        send(session(Session.AUTO_ACKNOWLEDGE), unread, numbers(0, 3));
+        MessageConsumer later = session.createConsumer(unread), consumer = session.createConsumer(busy);
+        consumer.receive(500);
+        session.rollback();
+        for (int round = 0; round < 12; round++) {
+            send(session, busy, numbers(round, round + 1));
+            session.commit();
+            next(consumer);
+            session.commit();
+            Thread.sleep(1000);
+        }
+        next(later);
+        session.commit();
+    }
+
     static final CountDownLatch KILLS_DONE = new CountDownLatch(1);
 
     void killsDone() {
