@@ -42,10 +42,11 @@ export class Folder {
     return Object.fromEntries(properties.map(({ key, value }) => [key, value]));
   }
 
-  /** Changes a value in the description. */
+  /** Changes or deletes a value in the description. */
   edit(key: string, value: unknown): void {
     const document = parseDocument(this.read("cluster.yml"));
-    document.setIn(key.split("."), value);
+    if (value === undefined) document.deleteIn(key.split("."));
+    else document.setIn(key.split("."), value);
     writeFileSync(join(this.path, "cluster.yml"), document.toString());
   }
 

@@ -46,7 +46,7 @@ export async function deploy(life: Life): Promise<void> {
   await life.openShop();
 }
 
-/** The release deploys. This build then takes over its folder and its hosts. */
+/** The release deploys, without a catalog. This build then takes over its folder and its hosts. */
 export async function deployWithRelease(life: Life): Promise<void> {
   const release = process.env.RMQ_RELEASED!;
   const init = ["cluster", "init", life.folder.path, "--hosts", addressesOf(await life.newMachines(3))];
@@ -55,6 +55,7 @@ export async function deployWithRelease(life: Life): Promise<void> {
     env: { XDG_CONFIG_HOME: join(life.folder.home, ".config") },
   });
   suitTestMachines(life);
+  life.folder.edit("catalogSet", undefined);
   life.program = release;
   await life.succeeds("deploy");
   life.program = life.executable;
@@ -62,7 +63,7 @@ export async function deployWithRelease(life: Life): Promise<void> {
   await life.ledger.withoutFailedSend(async () => {
     assert.doesNotMatch(await life.succeeds("deploy"), /^Restarting broker/m);
     const output = await life.succeedsWhenRepeated(/^Restarting broker-a/, "upgrade");
-    assert.match(output, /from 0\.[12]\.0: namesrv, broker-a/);
+    assert.match(output, /from \d+\.\d+\.\d+.*: namesrv, broker-a/);
   });
   await life.fails(/--allow-downgrade/, "upgrade", "--executable", release);
   await life.isUpToDate();

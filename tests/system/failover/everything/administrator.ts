@@ -54,7 +54,6 @@ export class Administrator {
     while (this.guests.length < KEPT_COUNT) await this.#addGuest();
   }
 
-  /** The released build does not know the attribute. */
   async turnOnDedup(): Promise<void> {
     for (const { topic } of STREAMS.filter(({ storedOnceBy }) => storedOnceBy === "window")) {
       await this.#stage.insist(

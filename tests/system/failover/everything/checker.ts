@@ -31,12 +31,10 @@ export function report(events: readonly Event[], print: (line: string) => void):
     "restores": facts.all("restored").length,
   };
   print(Object.entries(counts).map(([name, count]) => `${count} ${name}`).join(", "));
-  const titleOf = ({ rule, isExcused }: Finding) => isExcused ? `${rule}, under the released build` : rule;
-  for (const [title, list] of Map.groupBy(findings, titleOf)) {
-    print(`${title}: ${list.length}`);
-    for (const { text } of list.slice(0, list[0].isExcused ? 1 : EXAMPLE_COUNT)) print(`  ${text}`);
+  for (const [rule, list] of Map.groupBy(findings, ({ rule }) => rule)) {
+    print(`${rule}: ${list.length}`);
+    for (const { text } of list.slice(0, EXAMPLE_COUNT)) print(`  ${text}`);
   }
-  const brokenCount = findings.filter(({ isExcused }) => !isExcused).length;
-  print(brokenCount === 0 ? "every promise was kept" : `${brokenCount} findings`);
-  return brokenCount === 0;
+  print(findings.length === 0 ? "every promise was kept" : `${findings.length} findings`);
+  return findings.length === 0;
 }

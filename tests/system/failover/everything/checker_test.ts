@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { check, report } from "./checker.ts";
 import { DEFECTS, rulesBrokenBy } from "./defects.ts";
-import type { Build, Event, Fact } from "./history.ts";
+import type { Event, Fact } from "./history.ts";
 import { DEDUP_WINDOW_MS, STREAMS } from "./streams.ts";
 
 const MEMBERS = ["broker-1", "broker-2", "broker-3"];
@@ -11,15 +11,13 @@ const IDS = [1, 2, 3, 4, 5, 6, 7, 8];
 const LEASE_MS = 30_000;
 const PROBE = { type: "probe", user: "guest", member: "broker-2", way: "a pull", isServed: true } as const;
 
-/** A history without a flaw, one event per millisecond. `masters` are elected in turn before the first send. */
-function flawless(
-  { builds = [] as Build[], masters = [[1, "broker-1"]] as [number, string][] } = {},
-): Event[] {
+/** A history without a flaw, one event per millisecond. */
+function flawless(): Event[] {
   const events: Event[] = [];
   const add = (fact: Fact) => events.push({ ...fact, atMs: events.length });
   add({ type: "plan", streams: STREAMS, leaseMs: LEASE_MS });
-  MEMBERS.forEach((member, index) => add({ type: "started", member, build: builds[index] ?? "current" }));
-  for (const [epoch, member] of masters) add({ type: "elected", member, epoch, sinceMs: events.length });
+  for (const member of MEMBERS) add({ type: "started", member, build: "current" });
+  add({ type: "elected", member: "broker-1", epoch: 1, sinceMs: events.length });
   add({ type: "order", row: "user guest status", value: "enable", startMs: events.length, isDone: true });
   add({ ...PROBE, startMs: events.length });
   for (const { topic, source, groups } of STREAMS) {
@@ -63,30 +61,6 @@ test("a report names the broken rule and an example", () => {
   );
   assert.equal(report(events, (line) => lines.push(line)), false);
   assert.deepEqual(lines.slice(1), ["lost: 1", "  fifo-push never got 8", "1 findings"]);
-});
-
-test("repeats and duplicates are excused only while the released build may have been master", () => {
-  const builds: Build[] = ["current", "released", "current"];
-  const settled = (events: Event[]) => events.toSpliced(6, 0, { type: "settled", atMs: 6 });
-  const deposed = flawless({ builds, masters: [[1, "broker-2"], [2, "broker-1"]] });
-  for (const name of ["gRPC repeats an acknowledged message", "a repeated send is stored"]) {
-    const [rule, plant] = DEFECTS[name];
-    assert.deepEqual(
-      rulesBrokenBy(plant, flawless({ builds, masters: [[1, "broker-2"]] })),
-      [],
-      "its master",
-    );
-    assert.deepEqual(rulesBrokenBy(plant, flawless({ builds })), [rule], "its slave");
-    assert.deepEqual(rulesBrokenBy(plant, deposed), [], "deposed, and perhaps still serving");
-    assert.deepEqual(rulesBrokenBy(plant, settled(deposed)), [rule], "deposed, and a slave again");
-    const unseen = flawless({ builds, masters: [[1, "broker-1"], [3, "broker-3"]] });
-    assert.deepEqual(rulesBrokenBy(plant, unseen), [], "perhaps the master of an epoch that nobody saw");
-  }
-});
-
-test("the released build may lose nothing", () => {
-  const events = flawless({ builds: ["released", "released", "released"] });
-  assert.deepEqual(rulesBrokenBy(DEFECTS["a group skips a message"][1], events), ["lost"]);
 });
 
 test("a send may be stored again once its window has passed", () => {

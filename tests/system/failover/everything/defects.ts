@@ -133,5 +133,5 @@ export const DEFECTS: Record<string, [rule: string, plant: Plant]> = {
 export function rulesBrokenBy(plant: Plant, events: readonly Event[]): string[] {
   const planted = structuredClone(events) as Event[];
   plant(planted);
-  return [...new Set(check(planted).filter(({ isExcused }) => !isExcused).map(({ rule }) => rule))];
+  return [...new Set(check(planted).map(({ rule }) => rule))];
 }

@@ -6,34 +6,17 @@ import type { Group, Stream } from "./streams.ts";
 export interface Finding {
   readonly rule: string;
   readonly text: string;
-  /** The released build, which does not promise this, had a part in it. */
-  readonly isExcused?: boolean;
 }
-
-type Period = readonly [fromMs: number, toMs: number];
-
-const overlaps = (periods: readonly Period[], fromMs: number, toMs: number) =>
-  periods.some((period) => period[0] <= toMs && fromMs <= period[1]);
 
 export class Facts {
   readonly plan: EventOf<"plan">;
   readonly #byType: Map<string, Event[]>;
   readonly #sends: Map<string, EventOf<"send">>;
-  /** When each member ran the released build. */
-  readonly #released = new Map<string, Period[]>();
-  readonly #releasedReigns: Period[];
 
   constructor(readonly events: readonly Event[]) {
     this.#byType = Map.groupBy(events, ({ type }) => type);
     [this.plan] = this.all("plan");
     this.#sends = new Map(this.all("send").map((send) => [`${send.topic} ${send.id}`, send]));
-    for (const [member, starts] of Map.groupBy(this.all("started"), ({ member }) => member)) {
-      const periods = starts.flatMap(({ build, atMs }, index): Period[] =>
-        build === "released" ? [[atMs, starts[index + 1]?.atMs ?? Infinity]] : []
-      );
-      this.#released.set(member, periods);
-    }
-    this.#releasedReigns = this.#findReleasedReigns();
   }
 
   all<T extends Fact["type"]>(type: T): EventOf<T>[] {
@@ -63,29 +46,5 @@ export class Facts {
     return this.events.filter((event): event is EventOf<"got" | "acked"> =>
       (event.type === "got" || event.type === "acked") && event.group === name
     );
-  }
-
-  hadReleasedMaster(fromMs: number, toMs: number): boolean {
-    return overlaps(this.#releasedReigns, fromMs, toMs);
-  }
-
-  hadReleasedMember(fromMs: number, toMs: number): boolean {
-    return overlaps([...this.#released.values()].flat(), fromMs, toMs);
-  }
-
-  /**
-   * A deposed master may go on serving until the set has settled. If epochs passed unseen, any member may have
-   * been master.
-   */
-  #findReleasedReigns(): Period[] {
-    const elections = this.all("elected");
-    return elections.flatMap(({ member, epoch, sinceMs }, index) => {
-      const next = elections.at(index + 1);
-      const endMs = this.all("settled").find(({ atMs }) => next && atMs > next.sinceMs)?.atMs ?? Infinity;
-      const masters = next && next.epoch > epoch + 1 ? [...this.#released.keys()] : [member];
-      return masters.flatMap((master) => this.#released.get(master) ?? [])
-        .map(([fromMs, toMs]): Period => [Math.max(fromMs, sinceMs), Math.min(toMs, endMs)])
-        .filter(([fromMs, toMs]) => fromMs <= toMs);
-    });
   }
 }

@@ -49,7 +49,6 @@ function* checkDuplicates(facts: Facts, { topic, storedOnceBy }: Stream): Genera
       yield {
         rule: "duplicate",
         text: `${topic} ${id} was stored again after ${againMs - firstMs} ms`,
-        isExcused: storedOnceBy === "window" && facts.hadReleasedMaster(firstMs, againMs),
       };
     }
   }
@@ -100,7 +99,6 @@ function* checkAcks(facts: Facts, stream: Stream, group: Group): Generator<Findi
       yield {
         rule: "repeated after its ack",
         text: `${group.name} got ${id} again at ${new Date(atMs).toISOString()}`,
-        isExcused: facts.hadReleasedMaster(facts.sendOf(stream, id)?.atMs ?? atMs, atMs),
       };
     }
   }

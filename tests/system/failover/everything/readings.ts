@@ -32,11 +32,7 @@ export async function readTables(stage: Stage): Promise<void> {
       () => Promise.all(stage.members.map((member) => rowsOf(stage, member))),
     );
     const members = Object.fromEntries(stage.members.map(({ name }, index) => [name, tables[index]]));
-    const isSteady = count === COMPARISON_COUNT || tables.every((rows) =>
-      isDeepStrictEqual(rows, tables[0])
-    ) ||
-      // Its settings differ for good.
-      stage.members.some(({ build }) => build === "released");
+    const isSteady = count === COMPARISON_COUNT || tables.every((rows) => isDeepStrictEqual(rows, tables[0]));
     if (count === 1 || isSteady) stage.history.add({ type: "tables", members, isSteady });
     if (isSteady) return;
     await setTimeout(COMPARISON_PAUSE_MS);

@@ -67,7 +67,7 @@ export class Run {
     try {
       await this.#begin();
       const endMs = Date.now() + this.#schedule.durationMs;
-      if (this.#isReleased) await this.#upgrade();
+      if (this.#stage.members.some(({ build }) => build === "released")) await this.#upgrade();
       await this.#sufferUntil(endMs);
       await this.#end();
     } finally {
@@ -77,16 +77,12 @@ export class Run {
     }
   }
 
-  get #isReleased(): boolean {
-    return this.#stage.members.some(({ build }) => build === "released");
-  }
-
   async #begin(): Promise<void> {
     const stage = this.#stage;
     const { pastTimerCount, paceMs, backupPauseMs } = this.#schedule;
     this.#repeat(ELECTION_POLL_MS, () => this.#noteElection());
     await this.#administrator.setUp();
-    if (!this.#isReleased) await this.#administrator.turnOnDedup();
+    await this.#administrator.turnOnDedup();
     this.#stage.say(`delivering ${pastTimerCount} timed messages`);
     await deliverTimers(stage.site, pastTimerCount);
     // The later half of that history stays on the disks.
@@ -116,7 +112,6 @@ export class Run {
       });
       await this.#suffer(`${member.name} is elected`, () => this.#faults.elect(member));
     }
-    await this.#administrator.turnOnDedup();
   }
 
   /** Every fault has its turn before one comes again. */

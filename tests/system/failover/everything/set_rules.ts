@@ -36,23 +36,19 @@ function* checkOrders(facts: Facts): Generator<Finding> {
         const text = `${row} is ${rows[row] ?? "absent"} on ${member}, not ${done.value ?? "absent"}`;
         if (allowed.includes(rows[row] ?? null) || reported.has(text)) continue;
         reported.add(text);
-        yield { rule: "order undone", text, isExcused: facts.hadReleasedMember(done.startMs, atMs) };
+        yield { rule: "order undone", text };
       }
     }
   }
 }
 
 function* checkEqualTables(facts: Facts): Generator<Finding> {
-  for (const { members, atMs } of facts.all("tables").filter(({ isSteady }) => isSteady)) {
+  for (const { members } of facts.all("tables").filter(({ isSteady }) => isSteady)) {
     const tables = Object.values(members);
     for (const row of new Set(tables.flatMap(Object.keys))) {
       if (tables.every((rows) => rows[row] === tables[0][row])) continue;
       const values = Object.entries(members).map(([member, rows]) => `${rows[row] ?? "absent"} on ${member}`);
-      // The released build keeps a setting to the member that was told, until it is set again.
-      const orders = facts.all("order").filter((order) => order.row === row && order.atMs <= atMs);
-      const sinceMs = (orders.findLast(({ isDone }) => isDone) ?? orders[0])?.startMs ?? atMs;
-      const isExcused = facts.hadReleasedMember(sinceMs, atMs);
-      yield { rule: "tables differ", text: `${row} is ${values.join(", ")}`, isExcused };
+      yield { rule: "tables differ", text: `${row} is ${values.join(", ")}` };
     }
   }
 }
@@ -71,7 +67,6 @@ function* checkRevocations(facts: Facts): Generator<Finding> {
       yield {
         rule: "revoked user served",
         text: `${member} served ${user} by ${way}, ${startMs - revokedMs} ms after the revocation`,
-        isExcused: facts.hadReleasedMember(revokedMs, atMs),
       };
     }
   }
@@ -93,7 +88,6 @@ function* checkBackups(facts: Facts): Generator<Finding> {
     yield {
       rule: "backup lacks messages",
       text: `${missing.length} of ${topic}, from ${missing[0].id} on`,
-      isExcused: facts.hadReleasedMember(backup.startMs, atMs),
     };
   }
 }
