@@ -150,13 +150,13 @@ if (interop !== "none" && jobs.some((job) => job.kind === "interop")) await prep
 const results = new Map<Job, Outcome>();
 const failedJobs = () => jobs.filter((job) => results.get(job)!.failed > 0);
 
-/** Stock clients and real servers have timeouts, which a busy machine can exceed. A seeded simulation has none. */
-const hasTimeouts = ({ kind }: Job) => kind !== "simulation";
-
-/** A download that fails shows as a skip. */
+/**
+ * Foreign programs have timeouts, which a busy machine can exceed, and a download that fails shows as a skip.
+ * A test of our own code alone gets no second try.
+ */
 function needsRetry(job: Job): boolean {
   const { failed, unexpectedSkips } = results.get(job)!;
-  return hasTimeouts(job) && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
+  return job.hasForeignPrograms && (failed > 0 || (options.strict === true && unexpectedSkips.length > 0));
 }
 
 // RMQ_TEST_CORES is a limit, so idle cores beyond it get no job.
@@ -164,7 +164,7 @@ const idleCores = process.env.RMQ_TEST_CORES ? undefined : measureIdleCores;
 await schedule(jobs, cores, async (job) => void results.set(job, await runJob(job)), idleCores);
 
 const mayRetry = jobs.length > 1 && failedJobs().length <= MAX_FAILED_JOBS_TO_RETRY &&
-  failedJobs().every(hasTimeouts);
+  failedJobs().every(needsRetry);
 const retriedJobs = mayRetry ? jobs.filter(needsRetry) : [];
 for (const job of retriedJobs) {
   console.log(`retrying alone: ${nameOf(job)}`);

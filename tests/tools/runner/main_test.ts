@@ -22,7 +22,9 @@ const IMPORTS = `
 function runSuite(files: Record<string, string>, ...options: string[]) {
   const root = mkdtempSync(join(tmpdir(), "rmq-runner-"));
   try {
-    for (const folder of ["harness", "interop"]) mkdirSync(join(root, "tests", folder), { recursive: true });
+    for (const folder of ["harness", "interop", "unit"]) {
+      mkdirSync(join(root, "tests", folder), { recursive: true });
+    }
     writeFileSync(join(root, "tests/harness/uncaught.ts"), "");
     for (const [name, source] of Object.entries(files)) {
       writeFileSync(join(root, "tests/interop", name), IMPORTS + source);
@@ -67,17 +69,28 @@ test("with --strict, unexpected skips fail", () => {
   assert.equal(status, 1);
 });
 
+const FLAKY = `test("passes the second time", () => {
+  if (existsSync("tried")) return;
+  writeFileSync("tried", "");
+  throw new Error("the first time");
+});`;
+
 test("a retry shows in the closing count, and a teardown that fails is a failure", () => {
   const { stdout, lastLine } = runSuite({
-    "flaky_test.ts": `test("passes the second time", () => {
-      if (existsSync("tried")) return;
-      writeFileSync("tried", "");
-      throw new Error("the first time");
-    });`,
+    "flaky_test.ts": FLAKY,
     "stuck_test.ts": `teardown(() => { throw new Error("the server does not stop"); });`,
   });
   assert.match(lastLine, /^1 passed, 1 failed, 0 skipped, 2 retried /, stdout);
   assert.match(stdout, /^RETRIED tests\/interop\/flaky_test.ts \| passes the second time$/m);
+});
+
+test("a test of our own code alone is not retried", () => {
+  const { status, stdout, lastLine } = runSuite({
+    "../unit/flaky_test.ts": FLAKY,
+    "other_test.ts": `test("passes", () => {});`,
+  });
+  assert.match(lastLine, /^1 passed, 1 failed, 0 skipped, 0 retried /, stdout);
+  assert.equal(status, 1);
 });
 
 test("with --strict, a file whose installation failed gets a second try", () => {

@@ -12,6 +12,8 @@ type Kind = keyof typeof CORES;
 export interface Job {
   readonly files: readonly string[];
   readonly kind: Kind;
+  /** Whether it runs stock clients, Apache's servers, etcd or the like. */
+  readonly hasForeignPrograms: boolean;
 }
 
 /** Loading and compiling the broker costs more than most files' tests, so this many share a process. */
@@ -66,7 +68,11 @@ export function findJobs(paths: readonly string[], { scope, scopesHooks }: PlanO
   return [...folders.values()].flatMap((some) => evenGroups(some, filesPerJob))
     .sort((a, b) => rank(a) - rank(b) || size(b) - size(a))
     // Without Java and kills, nothing suffers from a busy machine, so as many jobs overlap as with servers.
-    .map((group) => ({ files: group.map(({ path }) => path), kind: isQuick ? "servers" : group[0].kind }));
+    .map((group) => ({
+      files: group.map(({ path }) => path),
+      kind: isQuick ? "servers" : group[0].kind,
+      hasForeignPrograms: group.every(hasForeignPrograms),
+    }));
 }
 
 function evenGroups(files: TestFile[], maxCount: number): TestFile[][] {
@@ -97,6 +103,11 @@ function kindOf(file: string, source: string): Kind {
     return "servers";
   }
   return /^tests\/simulation\//.test(file) ? "simulation" : "unit";
+}
+
+function hasForeignPrograms({ path, source, kind }: TestFile): boolean {
+  return kind === "interop" || path.startsWith("tests/system/failover/") ||
+    /from ".*(interop\/|failover\/|processes\/(apache|s3_server))/.test(source);
 }
 
 const CAMPAIGNS =

@@ -12,12 +12,15 @@ import { nameServerRoleKeys } from "../../../src/config/name_server_settings.ts"
 const TESTS = fileURLToPath(new URL("../..", import.meta.url));
 /** These folders test how keys are parsed, or measure. */
 const NOT_OF_BEHAVIOUR = /^(unit\/config|bench|tools)\/|node_modules/;
+const COMMENTS = /^\s*\/\*[^]*?\*\/|(^|\s)\/\/.*/gm;
 
 test("every supported key is named in a test of behaviour", () => {
   const paths = readdirSync(TESTS, { recursive: true, encoding: "utf8" })
     .filter((path) => path.endsWith(".ts") && !NOT_OF_BEHAVIOUR.test(path));
   const words = new Set(
-    paths.flatMap((path) => readFileSync(join(TESTS, path), "utf8").match(/\w+(\.\w+)*/g) ?? []),
+    paths.flatMap((path) =>
+      readFileSync(join(TESTS, path), "utf8").replaceAll(COMMENTS, "").match(/\w+(\.\w+)*/g) ?? []
+    ),
   );
   const keys = Object.entries<Key>({ ...brokerKeys, ...nameServerRoleKeys });
   const untested = keys.filter(([name, { support }]) => support === "supported" && !words.has(name));
