@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import * as client from "../../../src/client/mod.ts";
+import { brokerKeys } from "../../../src/config/broker_settings.ts";
+import { nameServerRoleKeys } from "../../../src/config/name_server_settings.ts";
 import { Rmq } from "./admin/rmq.ts";
 
 const read = (path: string) => readFileSync(new URL(path, import.meta.url), "utf8");
@@ -46,5 +48,12 @@ test("released client types are still exported", () => {
   const source = read("../../../src/client/mod.ts");
   for (const [name] of released("type")) {
     assert.match(source, new RegExp(`^export [^;]*\\b${name}(,| })`, "m"));
+  }
+});
+
+test("released configuration keys keep their effect", () => {
+  const keysOf = { broker: brokerKeys, namesrv: nameServerRoleKeys };
+  for (const [role, names] of released("keys")) {
+    assert.deepEqual(names.filter((name) => keysOf[role][name]?.support !== "supported"), [], role);
   }
 });
