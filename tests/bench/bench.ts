@@ -17,7 +17,7 @@ import { chooseScenarios, type Scenario, SCENARIOS } from "./scenarios.ts";
 import { inDirectory, inWorkshop, measureAll, note, orNote, type Session, warmUp } from "./session.ts";
 import { chooseWorkloads, hasLimit, WORKLOADS } from "./workloads.ts";
 
-const HELP = `deno task bench [options]
+const HELP = `deno task bench workloads [options]
 
   --only NAME,…     Only these workloads: ${WORKLOADS.map((workload) => workload.name).join(" ")}
                     and scenarios: ${SCENARIOS.map((scenario) => scenario.name).join(" ")}

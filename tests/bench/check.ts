@@ -26,7 +26,7 @@ import { apachePeer, rmqPeer } from "./peers.ts";
 import { inWorkshop, measureAll, measureInTurns, type Session } from "./session.ts";
 import { chooseWorkloads } from "./workloads.ts";
 
-const HELP = `deno task bench:check [options]
+const HELP = `deno task bench check [options]
 
 Compares rmq's ratios to Apache with those recorded on this machine; fails below ${LEAST_SHARE} of them.
 

@@ -19,7 +19,7 @@ import { generator, runLoad, type Target } from "./generator.ts";
 import { loadAverage } from "./machine.ts";
 import { age, type Takeover, takeOver } from "./takeover.ts";
 
-const HELP = `deno task bench:failover [options]
+const HELP = `deno task bench failover [options]
 
   --parts NAME,…     outages, takeover, cost, soak, apache (default: all but apache)
   --repeats N        How often each fault and each load is measured (3)

@@ -29,7 +29,7 @@ import { loadAverage, machineFacts, processCpuSeconds } from "./machine.ts";
 import { APACHE_VERSION } from "./peers.ts";
 import { RUN_ARGS } from "../harness/runtime.ts";
 
-const HELP = `deno task bench:replication [options]
+const HELP = `deno task bench replication [options]
 
   --peers NAME,…    Servers to measure: rmq apache (default: both)
   --seconds N       Measured time of each load (5)

@@ -15,7 +15,7 @@ import { rmqPeer } from "./peers.ts";
 import { inWorkshop } from "./session.ts";
 import { drift, type Step } from "./soak_drift.ts";
 
-const HELP = `deno task bench:soak [options]
+const HELP = `deno task bench soak [options]
 
   --minutes N       Duration (60)
   --rate N          Messages per second (20000)

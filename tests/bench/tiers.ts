@@ -3,7 +3,7 @@
  * The processor time that tiered storage costs per message, next to what the store spends on the same
  * messages on its disk. It uses SeaweedFS if `weed` is on the PATH, and otherwise a directory.
  *
- *     bun tests/bench/tiers.ts [MIB_PER_FILE=512] [BODY_BYTES=1024] [QUEUES=16]
+ *     deno task bench tiers [MIB_PER_FILE=512] [BODY_BYTES=1024] [QUEUES=16]
  */
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -2,7 +2,7 @@
 /**
  * The fast path of SendMessage: one normal or FIFO message whose properties are ASCII goes from the request's bytes
  * to the store. Every other call and every rejection is left to `send.ts`; `fast_send_test.ts` compares the two.
- * A broker takes 1.3 times as many sends a second with it (`bench:grpc`'s send 8 × 32, two builds in turns).
+ * A broker takes 1.3 times as many sends a second with it (`bench grpc`'s send 8 × 32, two builds in turns).
  */
 import type { Buffer } from "node:buffer";
 import { AsciiWriter } from "../../base/text/ascii_writer.ts";

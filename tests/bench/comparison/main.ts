@@ -27,7 +27,7 @@ import {
 import { Site } from "./site.ts";
 import type { Context, Plan } from "./turns.ts";
 
-const HELP = `deno task bench:compare [options]
+const HELP = `deno task bench compare [options]
 
 Saves each part in ${RESULTS_FILE} when it ends, and rewrites the tables, the chart and the READMEs.
 
@@ -174,7 +174,7 @@ async function main(): Promise<number> {
   const failed = await inWorkshop(join(ROOT, "dist"), (directory) => runParts(parts, directory));
   console.log(`ended at ${(performance.now() / 1000).toFixed(0)} s; see ${join(output, RESULTS_FILE)}`);
   if (failed.length === 0) return 0;
-  console.error(`To repeat what failed: deno task bench:compare --only ${failed.join()}`);
+  console.error(`To repeat what failed: deno task bench compare --only ${failed.join()}`);
   return 1;
 }
 

@@ -8,7 +8,7 @@ import { tablesOf } from "./tables.ts";
 
 const read = (path: string) => readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
 
-test("the pages and the chart show the saved data; `deno task bench:compare --pages` writes them", () => {
+test("the pages and the chart show the saved data; `deno task bench compare --pages` writes them", () => {
   for (const [path, text] of pagesOf(JSON.parse(read(RESULTS_FILE)), read)) {
     assert.equal(read(path), text, path);
   }
@@ -41,7 +41,7 @@ test("a caption names the measured servers, the notes, and a server that was not
 });
 
 test("a part without data says how to measure it", () => {
-  assert.match(tablesOf({ grpc }).latency, /bench:compare --only latency/);
+  assert.match(tablesOf({ grpc }).latency, /bench compare --only latency/);
 });
 
 test("saved results read back as they were", () => {

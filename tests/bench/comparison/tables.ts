@@ -173,7 +173,7 @@ function section(
   tableFrom: (results: Results) => string,
 ): string {
   const parts = names.flatMap((name) => results[name] ?? []);
-  if (parts.length === 0) return `Not measured yet: run \`deno task bench:compare --only ${names.join()}\`.`;
+  if (parts.length === 0) return `Not measured yet: run \`deno task bench compare --only ${names.join()}\`.`;
   return `${tableFrom(results)}\n\n${captionOf(parts)}`;
 }
 

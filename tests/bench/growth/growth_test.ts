@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The short form of `bench:growth`: counts of work, never times. */
+/** The short form of `bench growth`: counts of work, never times. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryFiles } from "../../harness/memory_files.ts";

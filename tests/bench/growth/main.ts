@@ -15,7 +15,7 @@ import { Site } from "./site.ts";
 const IDLE = "idle-cluster";
 const IDLE_SETTLE_MS = 300_000;
 
-const HELP = `deno task bench:growth [options]
+const HELP = `deno task bench growth [options]
 
 Prints the cost of one operation at a tenth of a size and at the size. A ratio of 1 means no growth.
 The job ${IDLE} prints what the cluster of \`rmq cluster up --local\` costs without clients. It needs etcd,

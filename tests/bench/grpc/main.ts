@@ -16,7 +16,7 @@ import { BATCH_SIZE, INVISIBLE_SECONDS } from "./messages.ts";
 import { startNatsServer } from "./nats_server.ts";
 import { startServer } from "./servers.ts";
 
-const HELP = `deno task bench:grpc [options]
+const HELP = `deno task bench grpc [options]
 
   --peers NAME,…    Servers to load: rmq apache nats, or none (default: all)
   --seconds N       Measured time of each workload (3)

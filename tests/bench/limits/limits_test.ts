@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** All loads of `bench:limits` against one broker. Its times are not asserted. */
+/** All loads of `bench limits` against one broker. Its times are not asserted. */
 import assert from "node:assert/strict";
 import process from "node:process";
 import { notBun, notLinux, testUnless } from "../../harness/skips.ts";

@@ -9,7 +9,7 @@ import { messageOf } from "../../../src/base/message_of.ts";
 import { LOADS } from "./loads.ts";
 import { type Load, MIB, Target } from "./target.ts";
 
-const HELP = `deno task bench:limits [options]
+const HELP = `deno task bench limits [options]
 
 Prints how long one client can hold the event loop, in processor time, and the broker's peak resident memory.
 

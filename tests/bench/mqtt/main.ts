@@ -24,7 +24,7 @@ import {
 } from "./loads.ts";
 import { mosquitto, type MqttPeer, nats, rmqServer } from "./servers.ts";
 
-const HELP = `deno task bench:mqtt [options]
+const HELP = `deno task bench mqtt [options]
 
   --peers NAME,…    rmq, mosquitto, nats, or none (default: all). The last two need \`mosquitto\` and
                     \`nats-server\` on the PATH

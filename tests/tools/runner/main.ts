@@ -5,23 +5,23 @@
  * `--core` runs the files of `core.ts`, unless others are named. With `--strict`, a skip that `../../harness/skips.ts` does not
  * expect is a failure.
  */
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { apacheMissing } from "../../harness/processes/apache.ts";
+import { isLongRun } from "../../harness/skips.ts";
 import { compileDriver } from "../../interop/driver.ts";
 import { WHAT_ALL_ADDS } from "./core.ts";
 import { findJobs, type Job, type Scope } from "./plan.ts";
 import { groups, killGroup, killGroupsAtExit } from "./process_groups.ts";
 import { measureIdleCores, schedule } from "./schedule.ts";
 import { type Counts, failedTestsOf, type Outcome, readOutcome } from "./summary.ts";
-import { DENO_OPTIONS } from "../../harness/runtime.ts";
+import { bunPath, DENO_OPTIONS } from "../../harness/runtime.ts";
 
-const BUN = "bun@1.4.5";
-const JOB_TIMEOUT_MS = 25 * 60_000;
+const JOB_TIMEOUT_MS = (isLongRun ? 180 : 25) * 60_000;
 /** More failures than this are no accident of timing. */
 const MAX_FAILED_JOBS_TO_RETRY = 4;
 /** Most test files end before Bun's last compiler and its parallel collector pay off: a fifth less CPU time. */
@@ -53,10 +53,6 @@ function scopeOf(): Scope {
   if (options.quick) return "quick";
   if (options["second-runtime"]) return "secondRuntime";
   return options.core && positionals.length === 0 ? "core" : "all";
-}
-
-function bunPath(): string {
-  return execFileSync("npx", ["-y", BUN, "--print", "process.execPath"], { encoding: "utf8" }).trim();
 }
 
 function fileArgs({ files }: Job): string[] {
