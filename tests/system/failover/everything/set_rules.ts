@@ -59,7 +59,7 @@ function* checkRevocations(facts: Facts): Generator<Finding> {
   for (const [way, probes] of Map.groupBy(facts.all("probe"), ({ way }) => way)) {
     const served = probes.filter(({ isServed }) => isServed);
     if (served.length === 0) yield { rule: "untested", text: `no user was served by ${way}` };
-    for (const { user, member, startMs, atMs } of served) {
+    for (const { user, member, startMs } of served) {
       const revokedMs = revocations.get(user) ?? Infinity;
       const ends = [...facts.all("settled"), ...facts.all("started").filter((one) => one.member === member)];
       const endsMs = ends.map(({ atMs }) => atMs).filter((ms) => ms > revokedMs);
