@@ -229,6 +229,12 @@ groups:
         annotations:
           summary: "Delayed, timed or transactional messages of {{ $labels.topic }} were deleted before their delivery"
           description: "rmq doctor shows how many. Have them sent again, and add disk space or raise fileReservedTime."
+      - alert: RmqTransactionsAbandoned
+        expr: sum by (cluster, topic) (rmq_abandoned_transactions) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.topic }} has transactions that no producer has decided"
+          description: "rmq message abandoned lists them, and rmq message decide checks them again, commits or drops them."
       - alert: RmqMqttSubscriptionsPaused
         expr: rmq_mqtt_paused_subscriptions > 0
         for: 5m

@@ -24,6 +24,7 @@ export async function sendChecks(
       await isReadOnlyEverywhere(cluster, topic);
     return [
       ...lossChecks(some.filter(({ kind }) => kind === "waitingDeleted")),
+      ...abandonedChecks(some.filter(({ kind }) => kind === "abandoned")),
       ...isReadOnly ? [clusterFinding("topicReadOnly", { topic: printable(topic) })] : [],
       ...refusalChecks(some.filter(({ kind }) => kind === "sendsRefused" || kind === "someSendsRefused")),
     ];
@@ -46,6 +47,12 @@ function lossChecks(seen: readonly Seen[]): ClusterFinding[] {
   const { topic, broker, ageMs } = seen.reduce((latest, one) => one.ageMs < latest.ageMs ? one : latest);
   const count = seen.reduce((sum, { count }) => sum + count, 0);
   return [clusterFinding("topicLostWaiting", { topic: printable(topic), broker, count, ageMs })];
+}
+
+function abandonedChecks(seen: readonly Seen[]): ClusterFinding[] {
+  if (seen.length === 0) return [];
+  const count = seen.reduce((sum, { count }) => sum + count, 0);
+  return [clusterFinding("transactionsAbandoned", { topic: printable(seen[0].topic), count })];
 }
 
 function refusalChecks(seen: readonly Seen[]): ClusterFinding[] {

@@ -48,6 +48,18 @@ export const TOPIC_KINDS = {
     ],
   },
   sendsRefused: { state: "problem", ...REFUSED },
+  transactionsAbandoned: {
+    state: "problem",
+    subject,
+    finding: [
+      "has {count:count} abandoned {count|transaction|transactions}, which no producer has decided in time",
+      "有 {count:count} 个已放弃的事务：生产者未能及时提交或回滚",
+    ],
+    advice: [
+      "`rmq message abandoned {topic}` lists them. Once the producers answer checks again, run `rmq message decide {topic} --all --check`.",
+      "`rmq message abandoned {topic}` 可列出这些事务。待生产者恢复响应回查后，请运行 `rmq message decide {topic} --all --check`。",
+    ],
+  },
   someSendsRefused: { state: "warning", ...REFUSED },
 } as const;
 

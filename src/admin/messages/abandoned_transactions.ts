@@ -40,6 +40,7 @@ export async function planDecision(
   const { topic, ids } = decision;
   const messageIds: string[] = [];
   const endOffsets = new Map<Broker, number>();
+  await cluster.willChange(choice);
   await cluster.each(await brokersWith(cluster, topic, choice), async (broker) => {
     for await (const { messages, endOffset } of pages(broker, decision, Number.MAX_SAFE_INTEGER, true)) {
       messageIds.push(...messages.map(({ messageId }) => messageId));

@@ -6,6 +6,7 @@ import {
   type LocateRequest,
   locateRequest,
   waitingRequest,
+  type WaitingState,
   type Whereabouts,
   type WhereaboutsList,
 } from "../../protocol/bodies/whereabouts.ts";
@@ -127,7 +128,7 @@ async function withJmsHolders(brokers: readonly Broker[], located: Located): Pro
 /** Scheduled messages come soonest first. @throws Error on Apache brokers */
 export async function waitingMessages(
   cluster: Cluster,
-  query: { topic: string; state: "scheduled" | "undecided"; maxCount: number },
+  query: { topic: string; state: WaitingState; maxCount: number },
   choice: BrokerChoice,
 ): Promise<LocatedList> {
   const answers = await cluster.each(await brokersWith(cluster, query.topic, choice), async (broker) => {

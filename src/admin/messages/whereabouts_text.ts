@@ -2,6 +2,7 @@
 /** Says where a message is, and what has become of it for a group, in English and Chinese. */
 import { printable } from "../../base/text/printable.ts";
 import type { DeliveryState, DeliveryStatus, Whereabouts } from "../../protocol/bodies/whereabouts.ts";
+import { SystemTopic } from "../../protocol/topic_name.ts";
 import { durationTexts } from "../duration_texts.ts";
 import type { Texts } from "../checks/findings.ts";
 import { holderTexts } from "../groups/holder_texts.ts";
@@ -23,6 +24,7 @@ export function whereaboutsTexts(whereabouts: Whereabouts, broker: string, timeT
   const checks = checkCount === 1 ? "1 check" : `${checkCount} checks`;
   const [due, dueZh] = dueTexts(dueMs, timeText);
   const [expiry, expiryZh] = expiryTexts(whereabouts.expiresMs, timeText);
+  const wasAbandoned = whereabouts.place.topic === SystemTopic.TRANS_CHECK_MAX_TIME;
   switch (state) {
     case "stored":
       return [
@@ -43,8 +45,10 @@ export function whereaboutsTexts(whereabouts: Whereabouts, broker: string, timeT
       ];
     case "rolled-back":
       return [
-        `Rolled back by a producer of ${producers}; it never enters ${topic}.`,
-        `事务已被 ${producers} 的生产者回滚，不会进入 ${topic}。`,
+        `Rolled back by a producer of ${producers}${
+          wasAbandoned ? " or by an operator" : ""
+        }; it never enters ${topic}.`,
+        `事务已被 ${producers} 的生产者${wasAbandoned ? "或运维人员" : ""}回滚，不会进入 ${topic}。`,
       ];
     case "abandoned":
       return [

@@ -65,7 +65,7 @@ export interface ClusterExtras {
   of(topic: string): TopicExtras;
 }
 
-/** The scheduled, undecided and settled messages of one topic, or of all. One request for each broker. */
+/** The scheduled, undecided, abandoned and settled messages of one topic, or of all. One request for each broker. */
 export async function topicExtras(
   cluster: Cluster,
   brokers: readonly Broker[],
@@ -83,16 +83,23 @@ export async function topicExtras(
     isKnown: lists.some((list) => list !== undefined),
     of(topic) {
       const sum = (kind: keyof TopicExtras) =>
-        byTopic.get(topic)?.reduce((total, one) => total + one[kind], 0) ?? 0;
-      return { scheduled: sum("scheduled"), undecided: sum("undecided"), settled: sum("settled") };
+        byTopic.get(topic)?.reduce((total, one) => total + (one[kind] ?? 0), 0) ?? 0;
+      return {
+        scheduled: sum("scheduled"),
+        undecided: sum("undecided"),
+        abandoned: sum("abandoned"),
+        settled: sum("settled"),
+      };
     },
   };
 }
 
 /** For JSON: null if no broker tells. */
 export function waitingCounts(extras: ClusterExtras, topic: string) {
-  const { scheduled, undecided } = extras.of(topic);
-  return extras.isKnown ? { scheduled, undecided } : { scheduled: null, undecided: null };
+  const { scheduled, undecided, abandoned } = extras.of(topic);
+  return extras.isKnown
+    ? { scheduled, undecided, abandoned }
+    : { scheduled: null, undecided: null, abandoned: null };
 }
 
 /** The offset range of each queue, and the totals. */

@@ -51,10 +51,14 @@ export function waitingWhereabouts(
     };
   }
   // Only a master reads which transactions are settled.
-  const isOpen = isSlave || transactions.transactions.isOpen(queueOffset);
+  const isAbandoned = topic === GIVEN_UP_TOPIC;
+  const isOpen = isSlave ||
+    (isAbandoned
+      ? !transactions.abandoned.isClosed(queueOffset)
+      : transactions.transactions.isOpen(queueOffset));
   return {
     ...common,
-    state: topic === GIVEN_UP_TOPIC ? "abandoned" : isOpen ? "undecided" : "rolled-back",
+    state: !isOpen ? "rolled-back" : isAbandoned ? "abandoned" : "undecided",
     producerGroup: propertyMap.get(Property.PRODUCER_GROUP),
     checkCount: Number(propertyMap.get(Property.TRANSACTION_CHECK_TIMES)) || 0,
   };

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** GET_TOPIC_EXTRAS and LIST_WAITING_MESSAGES: the scheduled and undecided messages of a topic. */
+/** GET_TOPIC_EXTRAS and LIST_WAITING_MESSAGES: the scheduled, undecided and abandoned messages of a topic. */
 import { Slices } from "../../base/loop/slices.ts";
 import {
   MAX_WAITING_LISTED,
@@ -40,13 +40,14 @@ export async function topicExtras(
       if (count <= 0 || topic !== (wanted || topic) || !topics.has(topic) || !visibility.showsTopic(topic)) {
         continue;
       }
-      const known = extras.get(topic) ?? { scheduled: 0, undecided: 0, settled: 0 };
+      const known = extras.get(topic) ?? { scheduled: 0, undecided: 0, abandoned: 0, settled: 0 };
       extras.set(topic, { ...known, [kind]: known[kind] + count });
     }
   };
   add("scheduled", delayedCounts.counts);
   add("scheduled", timers.metrics()?.counts() ?? []);
   add("undecided", transactions.metrics.counts());
+  add("abandoned", transactions.abandoned.counts());
   const letterTopics = (wanted ? [wanted] : store.topics()).filter(isDlqTopic);
   add(
     "settled",
@@ -63,7 +64,8 @@ export function listWaiting(
   const search = new Search(diagnostics, topic, Math.max(1, Math.min(maxCount, MAX_WAITING_LISTED)));
   if (state === "scheduled") return search.scheduled();
   if (state === "undecided") return search.undecided();
-  throw refused("the state must be scheduled or undecided");
+  if (state === "abandoned") return search.abandoned();
+  throw refused("the state must be scheduled, undecided or abandoned");
 }
 
 class Search {
@@ -103,6 +105,20 @@ class Search {
       this.#found.push(waitingWhereabouts(this.#diagnostics, trace, []));
     }
     return this.#result();
+  }
+
+  abandoned(): Promise<WhereaboutsList> {
+    const { abandoned } = this.#diagnostics.transactions;
+    return abandoned.inTurn(async (table) => {
+      for (const entry of table.entriesOf(this.#topic)) {
+        if (this.#found.length === this.#maxCount) return { messages: this.#found, isCut: true };
+        for (const { half } of await abandoned.readPage([entry])) {
+          this.#found.push(waitingWhereabouts(this.#diagnostics, traceOf(half.record), []));
+        }
+        if (this.#slices.isOver) await this.#slices.pause();
+      }
+      return this.#result();
+    });
   }
 
   #result(): WhereaboutsList {

@@ -159,7 +159,12 @@ export class Health {
   /** Like `symptoms`, for topics. A topic's silence is about its sends, and hides no loss. */
   topicSymptoms(): TopicSymptom[] {
     const ofSends = this.groups.latest.topicSymptoms.filter((one) => this.#silencedTopic(one) === undefined);
-    return [...this.deleted.topicSymptoms(), ...ofSends];
+    const abandoned = this.#parts.diagnostics.transactions.abandoned.counts().map((
+      [topic, count],
+    ): TopicSymptom => (
+      { kind: "abandoned", topic, count, totalCount: count, ageMs: 0 }
+    ));
+    return [...this.deleted.topicSymptoms(), ...abandoned, ...ofSends];
   }
 
   #allSymptoms(): GroupSymptom[] {

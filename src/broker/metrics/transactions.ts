@@ -5,13 +5,14 @@ import { type Family, gauge } from "../../base/metric_family.ts";
 
 export interface MeteredTransactions {
   readonly transactions: { readonly openCount: number };
+  readonly abandoned: { counts(): [topic: string, count: number][] };
   readonly metrics: {
     counts(): Iterable<[topic: string, count: number]>;
     readonly totals: ReadonlyMap<string, Readonly<TransactionTotals>>;
   };
 }
 
-export function transactionMetrics({ transactions, metrics }: MeteredTransactions): Family[] {
+export function transactionMetrics({ transactions, abandoned, metrics }: MeteredTransactions): Family[] {
   const total = (name: string, help: string, value: (totals: TransactionTotals) => number): Family => ({
     name,
     help,
@@ -30,6 +31,12 @@ export function transactionMetrics({ transactions, metrics }: MeteredTransaction
       },
     },
     gauge("rmq_open_transactions", "Open transactions in all topics", () => transactions.openCount),
+    {
+      name: "rmq_abandoned_transactions",
+      help: "Transactions that were given up, and wait for an operator",
+      type: "gauge",
+      samples: () => abandoned.counts().map(([topic, value]) => ({ labels: { topic }, value })),
+    },
     total("rocketmq_commit_messages_total", "Transactions committed", ({ committed }) => committed),
     total("rocketmq_rollback_messages_total", "Transactions rolled back", ({ rolledBack }) => rolledBack),
     {

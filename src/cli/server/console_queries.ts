@@ -12,7 +12,7 @@ const QUERIES = Object.entries({
   topic: ["list", "show", "stats", "route"],
   group: ["list", "show", "members", "client", "lag"],
   producer: ["list"],
-  message: ["get", "find", "at", "trace", "scheduled", "undecided"],
+  message: ["get", "find", "at", "trace", "scheduled", "undecided", "abandoned"],
   offset: ["show"],
   dlq: ["list", "show"],
   kv: ["list", "get"],

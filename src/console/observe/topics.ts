@@ -31,7 +31,7 @@ export class TopicState implements PolledResource {
   queues: readonly QueueState[] = [];
   /** Undefined until the topic was polled. */
   stored: number | undefined;
-  extras: TopicExtras = { scheduled: 0, undecided: 0, settled: 0 };
+  extras: TopicExtras = { scheduled: 0, undecided: 0, abandoned: 0, settled: 0 };
   lastMessageMs = 0;
   askedMs = 0;
   shownMs = 0;

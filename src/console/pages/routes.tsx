@@ -24,7 +24,7 @@ import { quotasScreen } from "./quotas.tsx";
 import { nameServersScreen, producersScreen } from "./tables.tsx";
 import { topicScreen } from "./topic.tsx";
 import { userScreen, usersScreen } from "./users.tsx";
-import { scheduledScreen, undecidedScreen } from "./waiting.tsx";
+import { abandonedScreen, scheduledScreen, undecidedScreen } from "./waiting.tsx";
 
 const MAX_STREAMS = 100;
 
@@ -44,6 +44,7 @@ export const SCREENS: Readonly<Record<string, ScreenOf>> = {
   "/topics/:topic": topicScreen,
   "/topics/:topic/scheduled": scheduledScreen,
   "/topics/:topic/undecided": undecidedScreen,
+  "/topics/:topic/abandoned": abandonedScreen,
   "/groups": groupsScreen,
   "/groups/:group": groupScreen,
   "/groups/:group/consumers/:client": memberScreen,

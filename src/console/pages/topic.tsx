@@ -66,6 +66,7 @@ function head(view: View, { name, configs, messageType, stored, extras, lastMess
   const waiting = [
     ["scheduled", t(`${count(extras.scheduled)} scheduled`, `定时 ${count(extras.scheduled)}`)],
     ["undecided", t(`${count(extras.undecided)} undecided`, `未决事务 ${count(extras.undecided)}`)],
+    ["abandoned", t(`${count(extras.abandoned)} abandoned`, `已放弃事务 ${count(extras.abandoned)}`)],
   ] as const;
   const summaries = settingSummaries(TOPIC_SETTINGS, configs.map(([, config]) => config));
   const facts = [

@@ -97,6 +97,8 @@ const TOPIC_SYMPTOM_KINDS = [
   "sendsRefused",
   "someSendsRefused",
   "readOnly",
+  /** `count` transactions wait for an operator. */
+  "abandoned",
   /** Delayed, timed or half messages were deleted while they waited. `count` of them, the latest `ageMs` ago. */
   "waitingDeleted",
 ] as const;

@@ -117,9 +117,11 @@ export interface WhereaboutsList {
 
 export const MAX_WAITING_LISTED = 1000;
 
+export type WaitingState = "scheduled" | "undecided" | "abandoned";
+
 export const waitingRequest = header({
   topic: text,
-  /** `scheduled` or `undecided`. */
+  /** A `WaitingState`. */
   state: text,
   maxCount: int,
 });
@@ -135,6 +137,8 @@ export interface TopicExtras {
   scheduled: number;
   /** Open transactions. */
   undecided: number;
+  /** Transactions that wait for an operator. Brokers before 0.4.0 omit it. */
+  abandoned: number;
   /** In a dead-letter topic: the letters that were resent or dropped. */
   settled: number;
 }

@@ -34,8 +34,9 @@ export const SHOP = {
   brokerSettings: {
     traceTopicEnable: true,
     recallMessageEnable: true,
-    // The undecided messages must outlast the tests.
-    transactionCheckMax: 1000,
+    transactionCheckMax: 1,
+    transactionCheckInterval: 200,
+    transactionTimeOut: 0,
   },
   prepare: (production: Production) => Shop.open(production),
 };
@@ -195,7 +196,9 @@ export class Shop {
     for (const set of SETS) {
       const message = { brokerName: set, body: set };
       await producer.send({ ...message, topic: "shop-reminders", delayMs: HOUR_MS });
-      await producer.sendInTransaction({ ...message, topic: "shop-payments" }, () => "UNKNOWN");
+      // The undecided messages must outlast the tests.
+      const properties = { CHECK_IMMUNITY_TIME_IN_SECONDS: "86400" };
+      await producer.sendInTransaction({ ...message, topic: "shop-payments", properties }, () => "UNKNOWN");
       await this.#trace(set);
     }
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The circumstances in which each case runs, and what must hold for every command in them. */
 import assert from "node:assert/strict";
+import { eventually } from "../../harness/until.ts";
 import { assertDocumented, type Outcome } from "../../unit/cli/admin/rmq.ts";
 import type { Account, ProductionTest, SetName } from "../../harness/production.ts";
 import { type PerSet, SETS, type Shop } from "./shop.ts";
@@ -144,6 +145,16 @@ export class Trial {
     await this.admin(`topic create ${topic} --queues 1 ${options}`.trim());
     await this.shop.send(topic, Object.fromEntries(this.sets.map((set) => [set, count])));
     return topic;
+  }
+
+  /** Runs `use` on a new topic with one abandoned transaction on each set, and leaves `doctor` nothing to find. */
+  async withAbandoned(use: (topic: string) => Promise<void>): Promise<void> {
+    const topic = await this.topic(0, "--type TRANSACTION");
+    for (const set of this.sets) {
+      await this.shop.producer.sendInTransaction({ topic, brokerName: set, body: set }, () => "UNKNOWN");
+    }
+    await eventually(async () => (await this.admin(`topic show ${topic}`)).abandoned === this.sets.length);
+    await use(topic).finally(() => this.admin(`topic delete ${topic} --yes`));
   }
 
   /** A new group. @param topic of which it has consumed nothing */

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { messageDecideCommand } from "./decide.ts";
 import { messageFindCommands } from "./find.ts";
 import { messageRecallCommand } from "./recall.ts";
 import { messageSendCommand } from "./send.ts";
@@ -12,5 +13,6 @@ export const messageCommands = [
   ...messageFindCommands,
   messageTraceCommand,
   ...messageWaitingCommands,
+  messageDecideCommand,
   messageRecallCommand,
 ];

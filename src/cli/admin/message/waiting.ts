@@ -2,7 +2,7 @@
 /** The commands that list messages which are not in their topic yet. */
 import { printable } from "../../../base/text/printable.ts";
 import { type Located, waitingMessages } from "../../../admin/messages/message_locating.ts";
-import { MAX_WAITING_LISTED } from "../../../protocol/bodies/whereabouts.ts";
+import { MAX_WAITING_LISTED, type WaitingState } from "../../../protocol/bodies/whereabouts.ts";
 import { Property } from "../../../protocol/message/properties.ts";
 import type { Table } from "../../command/columns.ts";
 import { formatAge, formatDuration, formatTime } from "../../command/text.ts";
@@ -13,7 +13,7 @@ import { locatedJson, WHEREABOUTS_JSON } from "./whereabouts_text.ts";
 const DEFAULT_LIMIT = 100;
 
 interface Listing {
-  readonly state: "scheduled" | "undecided";
+  readonly state: WaitingState;
   readonly summary: string;
   readonly help: string;
   readonly effect: string;
@@ -72,6 +72,16 @@ ${WHEREABOUTS_JSON}`,
   });
 }
 
+const TRANSACTION_COLUMNS: Pick<Listing, "columns" | "cellsOf"> = {
+  columns: [{ head: "AGE", isNumber: true }, { head: "PRODUCERS", isFlexible: true }, {
+    head: "CHECKS",
+    isNumber: true,
+  }],
+  cellsOf: ({ message, whereabouts: { producerGroup = "-", checkCount = 0 } }, nowMs) => {
+    return [formatAge(message.bornTimestampMs, nowMs), printable(producerGroup), checkCount];
+  },
+};
+
 export const messageWaitingCommands = [
   listCommand({
     state: "scheduled",
@@ -86,12 +96,13 @@ export const messageWaitingCommands = [
     summary: "List the messages of a topic whose transaction is open",
     help: "They wait until a producer of their group commits or rolls back.",
     effect: "See which producers owe a decision",
-    columns: [{ head: "AGE", isNumber: true }, { head: "PRODUCERS", isFlexible: true }, {
-      head: "CHECKS",
-      isNumber: true,
-    }],
-    cellsOf: ({ message, whereabouts: { producerGroup = "-", checkCount = 0 } }, nowMs) => {
-      return [formatAge(message.bornTimestampMs, nowMs), printable(producerGroup), checkCount];
-    },
+    ...TRANSACTION_COLUMNS,
+  }),
+  listCommand({
+    state: "abandoned",
+    summary: "List the messages of a topic whose transaction the broker has given up",
+    help: "They are kept until `rmq message decide` or a late producer decides them.",
+    effect: "See which transactions wait for you",
+    ...TRANSACTION_COLUMNS,
   }),
 ];

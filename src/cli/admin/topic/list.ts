@@ -24,7 +24,8 @@ export const topicListCommand = adminCommand({
   ],
   json: `{"topics": [{"topic", "kind": user|retry|dlq|system, "messageType",
   "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order", "attributes": {name: text}}],
-  "messages", "scheduled", "undecided", "inPerSecond", "lastMessageMs" (these with --long)}], "failures"}`,
+  "messages", "scheduled", "undecided", "abandoned", "inPerSecond", "lastMessageMs" (these with --long)}],
+ "failures"}`,
   isListing: true,
   async run({ cluster, given, operands, out }) {
     const isWanted = matcher(operands[0]);

@@ -16,7 +16,8 @@ const show = adminCommand({
   operands: [topicOperand],
   options: brokerOptions,
   examples: [["topic show orders", "Show the groups, and each broker's queues and permissions"]],
-  json: `{"topic", "kind", "messageType", "groups": [names], "mqttSessions", "scheduled", "undecided",
+  json:
+    `{"topic", "kind", "messageType", "groups": [names], "mqttSessions", "scheduled", "undecided", "abandoned",
  "brokers": [{"cluster", "broker", "readQueues", "writeQueues", "perm", "order", "attributes": {name: text}}],
  "failures"}`,
   isListing: true,
@@ -51,6 +52,7 @@ const show = adminCommand({
       ),
       ["Scheduled", waiting.scheduled ?? undefined],
       ["Undecided", waiting.undecided ?? undefined],
+      ["Abandoned", waiting.abandoned || undefined],
       ["Groups", listed(groups)],
       ...mqttSessions ? [["MQTT", counted(mqttSessions, "subscribed session")] as const] : [],
     ]);
@@ -138,7 +140,7 @@ const stats = adminCommand({
   operands: [topicOperand],
   options: brokerOptions,
   examples: [["topic stats orders", "Show one row per queue"]],
-  json: `{"topic", "messages", "scheduled", "undecided", "inPerSecond", "lastMessageMs",
+  json: `{"topic", "messages", "scheduled", "undecided", "abandoned", "inPerSecond", "lastMessageMs",
  "queues": [{"broker", "queueId", "minOffset", "maxOffset", "lastMessageMs"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const [topic] = operands;

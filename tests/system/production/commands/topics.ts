@@ -156,6 +156,22 @@ export const TOPIC_CASES: Cases = {
     await t.findsNothing("message undecided shop-orders", /has no undecided/);
   },
 
+  "message abandoned": (t) =>
+    t.withAbandoned(async (topic) => {
+      assert.deepEqual(pluck((await t.query(`message abandoned ${topic}`)).messages, "body").sort(), t.sets);
+      await t.findsNothing("message abandoned shop-payments", /has no abandoned/);
+    }),
+
+  "message decide": (t) =>
+    t.withAbandoned(async (topic) => {
+      assert.equal(
+        (await t.change(`message decide ${topic} --all --commit --yes`)).decided.length,
+        t.sets.length,
+      );
+      const { messages, abandoned } = await t.admin(`topic stats ${topic}`);
+      assert.deepEqual([messages, abandoned], [t.sets.length, 0]);
+    }),
+
   async "message recall"(t) {
     const topic = await t.topic(0, "--type DELAY");
     for (const set of t.sets) {

@@ -42,6 +42,14 @@ export const SCREEN_CASES: Cases = {
     );
   },
 
+  "/topics/:topic/abandoned": (t) =>
+    t.withAbandoned(async (topic) => {
+      assert.equal(
+        messageCountOf(await seesAll(t, `/topics/${topic}/abandoned`, /shop-web left its/)),
+        t.sets.length,
+      );
+    }),
+
   async "/groups"(t) {
     await seesAll(t, "/groups?name=billing", /shop-billing 7 /);
     if (!t.isTeam) await sees(t, "/groups?name=clerks", /bank-clerks 1 /);
