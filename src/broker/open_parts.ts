@@ -68,8 +68,6 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   // The store and the tables, which must agree with each other before anything else opens.
   const { store, topics, markRecovered } = await openStoreAndTopics(context);
   const resumeDeletion = store.pauseDeletion();
-  // Only its role tells a member of a controlled set which files it may delete early.
-  if (options.join !== undefined) store.limitForcedDeletion(() => 0);
   const groups = openGroups(context);
   const notes = openReplicaNotes(context, store);
   const { resets, deletedTopics } = notes;
@@ -125,8 +123,19 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     unreadable,
     isHandedOver: (waiting): boolean => mirrors.isHandedOver(waiting),
   }, targets);
-  store.keepDelayedFrom(() => delay.firstLogOffset());
-  store.keepWaitingFrom(() => firstWaitingOffset(store, timers, offsets));
+  store.holders.add({
+    name: "delayed messages",
+    firstNeededOffset: () =>
+      store.tiers?.isLocal !== false && retentions.longestMs() > defaultMs() &&
+        store.refusalOf("copy")?.reason !== "DISK_FULL"
+        ? delay.firstLogOffset()
+        : Infinity,
+  });
+  store.holders.add({
+    name: "timed messages and open transactions",
+    firstNeededOffset: () =>
+      store.diskHealth().isCrowded ? Infinity : firstWaitingOffset(store, timers, offsets),
+  });
   const transactionParts = {
     isSlave,
     deletedTopics,
@@ -293,6 +302,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   });
   onStop(() => rescue.stop());
   resumeDeletion();
+  onStop(() => store.pauseDeletion());
   const fastPuts = new FastPuts({
     settings,
     clock,

@@ -9,6 +9,7 @@ import { forgetSavedQueues } from "./checkpoint/clean_stop.ts";
 import { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { closeStore } from "./closing.ts";
 import { type DiskHealth, diskHealth, hangingSync } from "./cleaning/disk_health.ts";
+import type { LogHolders } from "./cleaning/holders.ts";
 import type { ArrivalListener, BitMapOf } from "./dispatch/dispatcher.ts";
 import type { LightQueueProblem } from "./dispatch/light_queues.ts";
 import type { LossListener } from "./log/log_failures.ts";
@@ -39,6 +40,8 @@ export type { StoreOptions };
 
 export class MessageStore extends StoreReads {
   readonly directory: StoreDirectory;
+  /** Everything that needs old log files. */
+  readonly holders: Pick<LogHolders, "add" | "hold" | "askMaster">;
   readonly #parts: StoreParts;
   #closed: Promise<void> | undefined;
   #cut: LogCut | undefined;
@@ -65,6 +68,7 @@ export class MessageStore extends StoreReads {
     super(parts);
     this.#parts = parts;
     this.directory = parts.directory;
+    this.holders = parts.holders;
   }
 
   // Watermarks
@@ -168,7 +172,9 @@ export class MessageStore extends StoreReads {
    */
   append(draft: MessageDraft, kind?: AppendKind): Appended {
     this.#checkAppend(kind);
-    return this.#parts.appender.append(draft);
+    const appended = this.#parts.appender.append(draft);
+    if (kind === "carry") this.#parts.holders.onCarried(appended);
+    return appended;
   }
 
   /** See `Appender.appendEncoded`. @throws StoreRefusedError, MessageIllegalError */
@@ -350,9 +356,8 @@ export class MessageStore extends StoreReads {
   }
 
   /** Resolves when what was appended before is durable. @throws when a flush has failed */
-  async flush(): Promise<void> {
-    this.#parts.turn.endIfScheduled();
-    await this.#parts.flusher.flushed();
+  flush(): Promise<void> {
+    return this.#parts.flush();
   }
 
   /** Makes the next cleaning rounds delete expired log files regardless of the hour. */
@@ -374,28 +379,13 @@ export class MessageStore extends StoreReads {
     this.#parts.expiry.watcher = watcher;
   }
 
-  /** Keeps all log files, as while a broker opens the parts that watch them. @returns a function that ends this */
+  /** Keeps all log files, as while a broker opens the parts that hold them. @returns a function that ends this */
   pauseDeletion(): () => void {
     const { expiry } = this.#parts;
     expiry.isPaused = true;
     return () => {
       expiry.isPaused = false;
     };
-  }
-
-  /** See `StoreParts.firstDelayedOffset`. */
-  keepDelayedFrom(logOffset: () => number): void {
-    this.#parts.firstDelayedOffset = logOffset;
-  }
-
-  /** See `StoreParts.firstWaitingOffset`. */
-  keepWaitingFrom(logOffset: () => number): void {
-    this.#parts.firstWaitingOffset = logOffset;
-  }
-
-  /** See `Cleaner.forcedLimit`. */
-  limitForcedDeletion(limit: (uploadedOffset: number) => number): void {
-    this.#parts.expiry.cleaner.forcedLimit = limit;
   }
 
   /** @throws I/O errors */

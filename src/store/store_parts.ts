@@ -8,6 +8,7 @@ import { DerivedFlusher } from "./checkpoint/derived_flusher.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { Deletions } from "./cleaning/deletions.ts";
 import { DiskSpace } from "./cleaning/disk_space.ts";
+import { LogHolders } from "./cleaning/holders.ts";
 import { LogExpiry } from "./cleaning/log_expiry.ts";
 import { CompactedTopics } from "./compaction/compacted_topics.ts";
 import { plainQueues } from "./compaction/plain_queues.ts";
@@ -25,15 +26,19 @@ import { HEAD_BYTES } from "./log/record_head.ts";
 import { Refusal } from "./log/refusal.ts";
 import { ReplicaAppender } from "./log/replica_appender.ts";
 import { type OpenedFiles, openFiles } from "./opening.ts";
+import { ownHolders } from "./own_holders.ts";
 import type { AnyQueue } from "./queues/any_queue.ts";
 import type { QueueTable, QueueTableOptions } from "./queues/queue_table.ts";
 import { MessageLookup } from "./read/message_lookup.ts";
 import { QueueReader } from "./read/queue_reader.ts";
 import { Retention, type StoredQueues } from "./retention/retention.ts";
 import type { StoreOptions } from "./store_options.ts";
-import { localTierOf, logRetentionMsOf } from "./tier_choice.ts";
+import { localTierOf } from "./tier_choice.ts";
 import type { Tiers, TiersFactory } from "./tiers/open.ts";
 import type { GetLimits, GetResult } from "./types.ts";
+
+/** A message has a queue entry, and typically index entries for its id and one key. */
+const DERIVED_BYTES_PER_MESSAGE = 60;
 
 export type QueueRestartListener = (queue: Pick<AnyQueue, "topic" | "queueId" | "lastPhysicalEnd">) => void;
 
@@ -57,10 +62,7 @@ export class StoreParts {
   isCopy = false;
   /** Whether this store has served as a master's since it was opened. */
   wasAskedToAppend = false;
-  /** Where the first message waits for its delay level. It may be a retry that must outlast the log. */
-  firstDelayedOffset = () => Infinity;
-  /** Where the first timed or half message waits. After a long stop, its file expires before it can be copied. */
-  firstWaitingOffset = () => Infinity;
+  readonly holders: LogHolders;
   readonly expiry: LogExpiry;
   readonly deletions = new Deletions();
   readonly disk: DiskSpace;
@@ -156,7 +158,7 @@ export class StoreParts {
       onWriteFailed,
     });
     this.copy = new LogCopy({ ...shared, replica, turn: this.turn, failures, appender: this.appender });
-    this.disk = new DiskSpace(options.files, options);
+    this.disk = new DiskSpace(options.files, options, () => this.#derivedBytes());
     this.derived = new DerivedFlusher({
       ...shared,
       thoroughIntervalMs: options.consumeQueueFlushThoroughIntervalMs,
@@ -182,19 +184,23 @@ export class StoreParts {
       isOnlySource: () => this.wasAskedToAppend && !this.isCopy,
     });
     this.retention = new Retention(this.#storedQueues(), clock);
+    this.holders = new LogHolders({
+      ...shared,
+      isCopy: () => this.isCopy,
+      flush: () => this.flush(),
+      confirmedOffset: () => this.turn.confirmedOffset,
+      checkDisk: () => this.expiry.checkDisk(),
+    });
+    failures.onLoss((fromOffset, error) => this.holders.onLoss(fromOffset, error));
+    for (const holder of ownHolders(this)) this.holders.add(holder);
     this.expiry = new LogExpiry({
       ...shared,
-      keepFrom: () =>
-        Math.min(this.compacted.keepFrom(), this.#keepsDelayed ? this.firstDelayedOffset() : Infinity),
-      waitingFrom: () => this.firstWaitingOffset(),
+      holders: this.holders,
       derived: this.derived,
       disk: this.disk,
       limits: options,
       beginDeletion: () => this.deletions.begin("log"),
       deletePauseMs: options.commitLogDeletePauseMs,
-      uploadedOffset: () => options.tiers && this.tiers?.uploadedOffset,
-      keepsOldFiles: () => this.#keepsOldFiles,
-      keepOldestFile: () => this.#keepOldestFile(),
     });
     this.tiers = openTiers && this.#tiersFrom(openTiers);
     this.rounds = new BackgroundRounds({
@@ -230,19 +236,16 @@ export class StoreParts {
     return this.tiers;
   }
 
-  /** Whether the store has a local tier, or needs one. */
-  get #keepsOldFiles(): boolean {
-    return this.tiers?.isLocal ?? this.retention.rules.longestMs() > logRetentionMsOf(this.options);
+  /** See `MessageStore.flush`. */
+  async flush(): Promise<void> {
+    this.turn.endIfScheduled();
+    await this.flusher.flushed();
   }
 
-  /** Without room for copies no delayed message arrives, so its file would keep the disk full for good. */
-  get #keepsDelayed(): boolean {
-    return this.#keepsOldFiles && this.refusal.of("copy")?.reason !== "DISK_FULL";
-  }
-
-  async #keepOldestFile(): Promise<void> {
-    await this.openLocalTier();
-    await this.tiers?.archive.keepOldestFile();
+  /** An estimate, which opens no queue. */
+  #derivedBytes(): number {
+    const keptShare = 1 - this.log.minOffset / Math.max(1, this.log.appendedOffset);
+    return this.queues.totals().queueEnds * keptShare * DERIVED_BYTES_PER_MESSAGE;
   }
 
   /** Queues in the log, in compacted copies and in tiered storage. */

@@ -87,6 +87,17 @@ export class StoreReads {
     return this.#parts.lookup.queueEntry(topic, queueId, queueOffset);
   }
 
+  /** Where the log has a queue's first message from `queueOffset` on; Infinity if there is none. @throws I/O errors */
+  logOffsetFrom(topic: string, queueId: number, queueOffset: number): number {
+    const { queues, log } = this.#parts;
+    const first = Math.max(
+      queueOffset,
+      this.minOffset(topic, queueId),
+      queues.minOffset(topic, queueId, log.minOffset),
+    );
+    return this.queueEntry(topic, queueId, first)?.physicalOffset ?? Infinity;
+  }
+
   /** See `MessageLookup.placeInOrder`. */
   placeInOrder(
     topic: string,

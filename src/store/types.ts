@@ -147,9 +147,10 @@ export interface ReadableQueues {
 
 /**
  * What an append is for. On a disk that fills up, new messages stop first, so that consumers can drain it. Then
- * copies stop: retries, dead letters and a slave's log. The state of consumers stops last.
+ * copies stop: retries, dead letters and a slave's log. What is carried out of an old log file frees that file, and
+ * goes on almost to the end. The state of consumers stops last.
  */
-export type AppendKind = "message" | "copy" | "state";
+export type AppendKind = "message" | "copy" | "carry" | "state";
 
 /** Why the store rejects appends. */
 export type RefusalReason =

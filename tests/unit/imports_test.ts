@@ -106,6 +106,7 @@ const ORDER: Record<string, readonly string[]> = {
     "message_store.ts",
     "store_reads.ts closing.ts",
     "store_parts.ts",
+    "own_holders.ts",
     "opening.ts tier_choice.ts compaction backup",
     "background_rounds.ts store_options.ts",
     "tiers retention recovery cleaning inspect",

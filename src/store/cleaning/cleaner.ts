@@ -30,8 +30,6 @@ export interface DiskState {
  * DefaultMessageStore.CleanCommitLogService]
  */
 export class Cleaner {
-  /** Files that end after the returned offset are not deleted before they expire. */
-  forcedLimit: (uploadedOffset: number) => number = () => Infinity;
   /** When the last file that was deleted early would have expired; 0 if none. */
   lacksUntilMs = 0;
   #log: CommitLog;
@@ -64,7 +62,7 @@ export class Cleaner {
 
   /**
    * Whether the disk is so full that messages would be lost before they expire. Tiered storage does not prevent
-   * that: timers, transactions, light queues and MQTT read only the disk.
+   * that: light queues and MQTT read only the disk.
    */
   wouldLoseMessages(disk: DiskState): boolean {
     const oldest = disk.cleanForcibly && this.#options.cleanForcibly ? this.#log.oldestFile() : undefined;
@@ -74,21 +72,20 @@ export class Cleaner {
   /**
    * Deletes the oldest file if it has expired or space is short. @returns whether it was deleted
    * @param durableOffset files that end after this offset stay, because queue recovery needs them
-   * @param announce awaited just before the deletion; `isEarly` if the file has not expired
+   * @param release awaited just before the deletion, which it may refuse; `isEarly` if the file has not expired
    */
   async deleteOne(
     disk: DiskState,
     durableOffset: number,
-    uploadedOffset = 0,
-    announce?: (isEarly: boolean) => Promise<void>,
+    release?: (isEarly: boolean) => Promise<boolean>,
   ): Promise<boolean> {
     const oldest = this.#log.oldestFile();
     if (oldest === undefined || oldest.endOffset > durableOffset) return false;
     const expiresMs = this.#expiryOf(oldest);
     const hasExpired = expiresMs <= this.#clock.nowMs();
     const isForced = disk.cleanForcibly && this.#options.cleanForcibly;
-    if (!hasExpired && (!isForced || oldest.endOffset > this.forcedLimit(uploadedOffset))) return false;
-    await announce?.(!hasExpired);
+    if (!hasExpired && !isForced) return false;
+    if (await release?.(!hasExpired) === false) return false;
     if (this.#log.minOffset !== oldest.startOffset) {
       brokenInvariant(
         `the log file at ${this.#log.minOffset} would be deleted before it is checked and copied`,

@@ -5,6 +5,8 @@ import type { AppendKind } from "../types.ts";
 
 /** The state of consumers leaves this much of a disk, or 1 % of a small one, to queues and tables. */
 const LAST_RESERVE_BYTES = 16 << 20;
+/** Carried copies leave this much, or 2 % of a small disk. */
+const CARRY_RESERVE_BYTES = 64 << 20;
 
 /** Disk usage thresholds. */
 export interface DiskLimits extends LogPlaces {
@@ -33,8 +35,11 @@ export interface DiskCheck {
 export class DiskSpace {
   #files: Files;
   #limits: DiskLimits;
+  #derivedBytes: () => number;
 
-  constructor(files: Files, limits: DiskLimits) {
+  /** @param derivedBytes estimates the queue and index entries that go with the log's files */
+  constructor(files: Files, limits: DiskLimits, derivedBytes = () => 0) {
+    this.#derivedBytes = derivedBytes;
     this.#files = files;
     this.#limits = limits;
   }
@@ -60,16 +65,30 @@ export class DiskSpace {
     const refusedKinds: AppendKind[] = [];
     if (percent > diskWarningPercent) refusedKinds.push("message");
     if (percent > (diskWarningPercent + 100) / 2) refusedKinds.push("copy");
-    if (percent > 99 && this.#usableBytes(directory) < LAST_RESERVE_BYTES) refusedKinds.push("state");
+    const usableBytes = percent > 98 ? this.#usableBytes(directory) : Infinity;
+    if (usableBytes < CARRY_RESERVE_BYTES) refusedKinds.push("carry");
+    if (percent > 99 && usableBytes < LAST_RESERVE_BYTES) refusedKinds.push("state");
     return {
       refusedKinds,
       cleanNow: percent > diskMaxUsedPercent,
-      cleanForcibly: percent > diskCleanForciblyPercent,
+      cleanForcibly: commitLogPercent > diskCleanForciblyPercent ||
+        (consumeQueuePercent > diskCleanForciblyPercent && this.#canRelieveQueueDisk()),
       isFull: percent > diskWarningPercent,
       message:
         `the disk of ${directory} is ${percent} % full; above ${diskWarningPercent} % (diskSpaceWarningLevelRatio) ` +
         "nothing is stored. Free disk space or lower fileReservedTime; sends resume automatically",
     };
+  }
+
+  /** Whether deleting the log could bring the separate disk of the queues below its limit. */
+  #canRelieveQueueDisk(): boolean {
+    const { storeDirectory, diskCleanForciblyPercent } = this.#limits;
+    const space = (directory: string) => {
+      const { totalBytes, freeBytes, usableBytes } = this.#files.space(directory);
+      const freedBytes = this.#derivedBytes();
+      return { totalBytes, freeBytes: freeBytes + freedBytes, usableBytes: usableBytes + freedBytes };
+    };
+    return (usedPercent({ space }, storeDirectory) ?? 100) <= diskCleanForciblyPercent;
   }
 
   #usableBytes(directory: string): number {

@@ -12,6 +12,7 @@ import type { QueueTable } from "../queues/queue_table.ts";
 import type { BeginDeletion, EndDeletion, LogFileWatcher } from "../types.ts";
 import { Cleaner, type CleanOptions } from "./cleaner.ts";
 import type { DiskCheck, DiskSpace } from "./disk_space.ts";
+import { describeHold, type LogHolders } from "./holders.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -25,18 +26,9 @@ export interface LogExpiryOptions {
   disk: Pick<DiskSpace, "check">;
   refusal: Refusal;
   limits: CleanOptions;
-  /** A log offset whose file stays even on a full disk: compacted topics or delays have yet to copy it. */
-  keepFrom?: () => number;
-  /** A log offset whose file stays unless the disk is short of room. */
-  waitingFrom?: () => number;
+  holders: Pick<LogHolders, "release" | "hold">;
   /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
-  /** With tiered storage: files that end after this offset are not uploaded yet. */
-  uploadedOffset?: () => number | undefined;
-  /** Whether some topics must outlast their log files, in the local tier. */
-  keepsOldFiles: () => boolean;
-  /** Saves those topics. If it rejects, the file stays even on a full disk. */
-  keepOldestFile: () => Promise<void>;
   beginDeletion: BeginDeletion;
 }
 
@@ -69,23 +61,26 @@ export class LogExpiry {
 
   /** Rejects appends while the disk is full. */
   checkDisk(): DiskCheck {
-    const { disk, refusal } = this.#options;
+    const { disk, refusal, holders: { hold } } = this.#options;
     const state = disk.check();
     const { isFull, refusedKinds, message } = state;
     if (isFull && refusal.now === undefined) logger.error("{message}", { message });
-    refusal.lackRoomFor(refusedKinds, message);
+    // A hold's reason may be the refusal of its copies, so only senders get to see it.
+    refusal.lackRoomFor(refusedKinds, message, hold && describeHold(hold));
     return state;
   }
 
   /** Called periodically. @throws I/O errors */
   round = async (aside: Aside = (work) => work): Promise<void> => {
     const { clock, deletePauseMs, derived, refusal, limits } = this.#options;
-    const { log, beginDeletion, keepsOldFiles, keepOldestFile } = this.#options;
+    const { log, beginDeletion, holders } = this.#options;
     let state = this.checkDisk();
     if (this.isPaused) return;
     // Inodes or a quota can be used up while the disk has bytes left.
     const hasNoRoom = derived.needsRoom || refusal.now?.reason === "DISK_FULL";
-    if (!this.cleaner.isDue({ ...state, cleanNow: state.cleanNow || hasNoRoom })) return;
+    const lastHold = holders.hold;
+    const cleanNow = state.cleanNow || hasNoRoom || lastHold !== undefined;
+    if (!this.cleaner.isDue({ ...state, cleanNow })) return;
     let deleted = 0;
     let deletion: { readonly end: EndDeletion; readonly logStart: number; isEarly: boolean } | undefined;
     const endDeletion = async () => {
@@ -99,70 +94,51 @@ export class LogExpiry {
       }
     };
     let tellWatcher = () => {};
-    const announce = async (isEarly: boolean) => {
-      if (!log.lacksOldestFile && keepsOldFiles()) {
-        // The tier may be waiting to delete, and would then never take the file.
-        await endDeletion();
-        await aside(keepOldestFile());
-      }
+    const runAside = async <T>(work: () => Promise<T>) => {
+      // The tier may be waiting to delete, and would then never take the file.
+      await endDeletion();
+      return await aside(work());
+    };
+    const release = async (isEarly: boolean) => {
+      const isFree = log.lacksOldestFile ||
+        await holders.release(log.minOffset + log.fileBytes, isEarly, runAside);
+      if (!isFree || this.isPaused) return false;
       deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
       deletion.isEarly ||= isEarly;
       const onDeleted = await aside(this.watcher(log.minOffset + log.fileBytes, state.isFull || hasNoRoom));
       tellWatcher = () => onDeleted(isEarly);
+      return true;
     };
     this.#isDeleting = true;
     try {
       while (
         deleted < limits.deleteBatchMaxFiles &&
-        await this.cleaner.deleteOne(
-          state,
-          Math.min(this.#deletableOffset(state), this.#keptOffset(state, hasNoRoom)),
-          this.#options.uploadedOffset?.(),
-          announce,
-        )
+        await this.cleaner.deleteOne(state, this.#deletableOffset(state), release)
       ) {
         deleted++;
         tellWatcher();
-        this.#reportIfNotUploaded();
         await sleep(clock, deletePauseMs);
         // Stop deleting unexpired files as soon as there is enough space.
         state = this.checkDisk();
       }
+      // The held file is not due any more.
+      if (holders.hold === lastHold) holders.hold = undefined;
     } finally {
       this.#isDeleting = false;
       await endDeletion();
     }
   };
 
-  #keptOffset({ cleanForcibly, isFull }: DiskCheck, hasNoRoom: boolean): number {
-    const { log, keepFrom, waitingFrom } = this.#options;
-    const mustDelete = cleanForcibly || isFull || hasNoRoom || log.lacksOldestFile;
-    return Math.min(keepFrom?.() ?? Infinity, mustDelete ? Infinity : waitingFrom?.() ?? Infinity);
-  }
-
-  #reportIfNotUploaded(): void {
-    const { log: { minOffset }, uploadedOffset } = this.#options;
-    if (minOffset <= (uploadedOffset?.() ?? Infinity)) return;
-    logger.error("the log file that ends at {minOffset} is deleted, and may be missing from tiered storage", {
-      minOffset,
-    });
-  }
-
   /**
    * Log files are deleted only once their queue entries are durable; otherwise a queue could restart at 0
    * after a crash. The exceptions are a file that is already gone, and a disk too full to write queues.
-   * They also wait for their upload, unless the operator prefers losing messages to a full disk.
    */
   #deletableOffset(disk: DiskCheck): number {
-    const { log, dispatcher, limits, uploadedOffset } = this.#options;
+    const { log, dispatcher } = this.#options;
     const { needsRoom, isStuck, durableOffset } = this.#options.derived;
-    const offset = needsRoom || (disk.cleanForcibly && isStuck) || log.lacksOldestFile
+    return needsRoom || (disk.cleanForcibly && isStuck) || log.lacksOldestFile
       ? Math.min(log.flushedOffset, dispatcher.dispatchedOffset)
       : durableOffset;
-    const uploaded = uploadedOffset?.();
-    const isForced = uploaded === undefined || (disk.cleanForcibly && limits.cleanForcibly) ||
-      log.lacksOldestFile;
-    return isForced ? offset : Math.min(offset, uploaded);
   }
 
   /**

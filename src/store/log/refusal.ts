@@ -22,7 +22,7 @@ export class Refusal {
   readonly #reasons = new Map<string, CurrentRefusal>();
   #now: CurrentRefusal | undefined;
   #isFinal = false;
-  #noRoom: { readonly kinds: readonly AppendKind[]; readonly refusal: CurrentRefusal } | undefined;
+  #noRoom: ReadonlyMap<AppendKind, CurrentRefusal> | undefined;
 
   /** Undefined while new messages are accepted. */
   get now(): CurrentRefusal | undefined {
@@ -30,12 +30,16 @@ export class Refusal {
   }
 
   of(kind: AppendKind): CurrentRefusal | undefined {
-    return this.#now ?? (this.#noRoom?.kinds.includes(kind) ? this.#noRoom.refusal : undefined);
+    return this.#now ?? this.#noRoom?.get(kind);
   }
 
-  /** Sets the kinds of append for which the disk is too full. */
-  lackRoomFor(kinds: readonly AppendKind[], message: string): void {
-    this.#noRoom = kinds.length === 0 ? undefined : { kinds, refusal: { reason: "DISK_FULL", message } };
+  /** Sets the kinds of append for which the disk is too full. @param cause is added for new messages */
+  lackRoomFor(kinds: readonly AppendKind[], message: string, cause?: string): void {
+    const refusalOf = (kind: AppendKind): CurrentRefusal => ({
+      reason: "DISK_FULL",
+      message: kind === "message" && cause !== undefined ? `${message} (${cause})` : message,
+    });
+    this.#noRoom = kinds.length === 0 ? undefined : new Map(kinds.map((kind) => [kind, refusalOf(kind)]));
   }
 
   /**

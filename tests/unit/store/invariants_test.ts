@@ -27,8 +27,7 @@ test("a log file is not deleted in place of the one that was copied", async () =
   const deleting = cleaner.deleteOne(
     { cleanNow: true, cleanForcibly: false },
     Infinity,
-    0,
-    () => log.deleteOldestFile(),
+    () => log.deleteOldestFile().then(() => true),
   );
   await assert.rejects(deleting, InvariantError);
   assert.equal(log.minOffset, FILE_BYTES);

@@ -78,10 +78,19 @@ export class SetRole implements ReplicaRole {
     this.#parts = parts;
     const { inSync, following, store } = role;
     const { clock, topics, groups, offsets } = parts;
-    store.limitForcedDeletion((uploadedOffset) => {
-      if (member.disk.hasNoRelief) return Infinity;
-      // A master is about to be replaced. A slave with a smaller disk can stay in sync while consumers keep up.
-      return inSync === undefined ? firstNeededOffset(store, parts, uploadedOffset) : 0;
+    store.holders.add({
+      name: "messages for which another member may have room",
+      isPerMember: true,
+      firstNeededOffset(isEarly) {
+        if (!isEarly || member.disk.hasNoRelief) return Infinity;
+        // A master is about to be replaced. A slave with a smaller disk can stay in sync while consumers keep up.
+        if (inSync !== undefined) return 0;
+        return firstNeededOffset(
+          store,
+          parts,
+          store.tiers?.isLocal === false ? store.tiers.uploadedOffset : 0,
+        );
+      },
     });
     this.#standing = new MemberPositionWriter(parts.settings().storeDirectory, clock, () => ({
       epoch: role.masterEpoch ?? Math.max(following?.master?.epoch ?? 0, role.epochs.lastEpoch),

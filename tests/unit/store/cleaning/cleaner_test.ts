@@ -117,20 +117,12 @@ test("a loss is foreseen only if the disk forces the deletion of a file that has
   assert.deepEqual([full, WELL].map((disk) => cleaner.wouldLoseMessages(disk)), [true, false]);
   assert.equal(newCleaner({ cleanForcibly: false }).cleaner.wouldLoseMessages(full), false);
   const early: boolean[] = [];
-  const deleteOne = () => cleaner.deleteOne(full, Infinity, 0, async (isEarly) => void early.push(isEarly));
+  const deleteOne = () => cleaner.deleteOne(full, Infinity, async (isEarly) => early.push(isEarly) > 0);
   const expiresMs = clock.nowMs() + 72 * HOUR_MS;
   assert.match((await logged(deleteOne)).join(), /starts at 0 before it expires/);
   clock.advance(72 * HOUR_MS);
   assert.equal(cleaner.wouldLoseMessages(full), false);
   assert.deepEqual([await logged(deleteOne), early, cleaner.lacksUntilMs], [[], [true, false], expiresMs]);
-});
-
-test("a full disk deletes no unexpired file beyond the limit that tiered storage sets", async () => {
-  const { cleaner } = newCleaner();
-  cleaner.forcedLimit = (uploadedOffset) => uploadedOffset;
-  const deletes = (uploadedOffset: number) =>
-    cleaner.deleteOne({ cleanNow: true, cleanForcibly: true }, Infinity, uploadedOffset);
-  assert.deepEqual([await deletes(1023), await deletes(1024)], [false, true]);
 });
 
 test("a log of one file has nothing to lose", async () => {

@@ -25,10 +25,10 @@ function used(bytes: number): Space {
   return { totalBytes: 1000, freeBytes: 1000 - bytes, usableBytes: 1000 - bytes };
 }
 
-function diskSpace(log: Space, store = log): DiskSpace {
+function diskSpace(log: Space, store = log, derivedBytes = 0): DiskSpace {
   const files: Files = new MemoryFiles();
   files.space = (path) => path === "/log" ? log : store;
-  return new DiskSpace(files, LIMITS);
+  return new DiskSpace(files, LIMITS, () => derivedBytes);
 }
 
 test("usage is rounded up and must exceed a limit", () => {
@@ -62,6 +62,12 @@ test("the fuller disk decides, and both are reported", () => {
   assert.deepEqual(diskSpace(used(101), used(920)).use(), { commitLogPercent: 11, consumeQueuePercent: 92 });
 });
 
+test("a separate disk of the queues has messages deleted early only if that would free enough of it", () => {
+  const forces = (derivedBytes: number) =>
+    diskSpace(used(100), used(920), derivedBytes).check().cleanForcibly;
+  assert.deepEqual([0, 69, 70].map(forces), [false, false, true]);
+});
+
 test("a disk that reports no usage does not stop the broker", () => {
   const files: Files = new MemoryFiles();
   const disk = new DiskSpace(files, LIMITS);
@@ -73,13 +79,14 @@ test("a disk that fills refuses messages, then a slave's copies, and last the st
   const RESERVE = 16 << 20;
   const withFree = (freeBytes: number, totalBytes = 1000) =>
     diskSpace({ totalBytes, freeBytes, usableBytes: freeBytes }).check().refusedKinds.join();
-  assert.deepEqual([100, 99, 50, 49, 10, 9].map((bytes) => withFree(bytes)), [
+  assert.deepEqual([100, 99, 50, 49, 20, 10, 9].map((bytes) => withFree(bytes)), [
     "",
     "message",
     "message",
     "message,copy",
     "message,copy",
-    "message,copy,state",
+    "message,copy,carry",
+    "message,copy,carry,state",
   ]);
   assert.deepEqual([RESERVE, RESERVE - 1].map((bytes) => withFree(bytes, 2 ** 40).includes("state")), [
     false,
@@ -135,5 +142,5 @@ test("a full disk that stops saying how much is left refuses the state of consum
   const disk = new DiskSpace(files, LIMITS);
   assert.deepEqual(disk.check().refusedKinds, ["message", "copy"]);
   files.space = () => --lookCount > 0 ? large : assert.fail("EIO");
-  assert.deepEqual(disk.check().refusedKinds, ["message", "copy", "state"]);
+  assert.deepEqual(disk.check().refusedKinds, ["message", "copy", "carry", "state"]);
 });

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Clock } from "../../../../src/base/loop/clock.ts";
 import { systemClock } from "../../../../src/base/loop/system_clock.ts";
+import { type LogHolder, LogHolders } from "../../../../src/store/cleaning/holders.ts";
 import { LogExpiry, type LogExpiryOptions } from "../../../../src/store/cleaning/log_expiry.ts";
 import { Refusal } from "../../../../src/store/log/refusal.ts";
 import { logged } from "../../../harness/logged.ts";
@@ -25,11 +26,13 @@ const clock: Clock = {
 };
 
 interface Given extends Partial<LogExpiryOptions> {
+  readonly holder?: Partial<LogHolder>;
+  readonly isCopy?: boolean;
   readonly state?: { cleanNow?: boolean; cleanForcibly?: boolean; isFull?: boolean };
 }
 
 /** A log of six files, of which five are dispatched. They have expired, and a round is due. */
-function newExpiry({ state, ...given }: Given = {}) {
+function newExpiry({ state, holder, isCopy = false, ...given }: Given = {}) {
   const files = new MemoryFiles({ nowMs: () => Date.now() - 60_000 });
   const { log } = commitLog(files, FILE);
   for (let count = 0; count < 6; count++) append(log, bodyOf(800));
@@ -41,6 +44,25 @@ function newExpiry({ state, ...given }: Given = {}) {
   const queue = { correctMinOffset: () => note("trim"), deleteExpiredFiles: () => note("delete") };
   const disk = { cleanNow: true, cleanForcibly: false, isFull: false, message: "it is full", ...state };
   const refusal = new Refusal();
+  const set = { confirmedOffset: Infinity };
+  const holders = new LogHolders({
+    clock,
+    log,
+    refusal,
+    isCopy: () => isCopy,
+    flush: async () => (log.write(), log.markFlushed(log.writtenOffset)),
+    confirmedOffset: () => set.confirmedOffset,
+    checkDisk() {},
+  });
+  if (holder) holders.add({ name: "things", firstNeededOffset: () => 0, ...holder });
+  /** Adds a holder that needs every file. */
+  const carryWith = (carry = () => note("keep")) =>
+    holders.add({ name: "things", firstNeededOffset: () => 0, carryForward: async () => carry() });
+  /** Appends a copy that fills a file. */
+  const copy = () => {
+    append(log, bodyOf(800));
+    holders.onCarried({ physicalOffset: log.appendedOffset - 800, endOffset: log.appendedOffset });
+  };
   const expiry: LogExpiry = new LogExpiry({
     clock,
     log,
@@ -52,42 +74,107 @@ function newExpiry({ state, ...given }: Given = {}) {
     refusal,
     limits: LIMITS,
     deletePauseMs: 0,
-    keepsOldFiles: () => false,
-    keepOldestFile: async () => note("keep"),
+    holders,
     beginDeletion: async () => (note("begin"), async (isEarly) => note(isEarly ? "end early" : "end")),
     ...given,
   });
   const removeFirst = () => files.remove(`/log/${"0".repeat(20)}`);
   const deletedCount = async () => (await expiry.round(), log.minOffset / FILE);
-  return { expiry, events, disk, queue, refusal, removeFirst, deletedCount };
+  return {
+    expiry,
+    events,
+    disk,
+    queue,
+    refusal,
+    removeFirst,
+    deletedCount,
+    log,
+    set,
+    holders,
+    carryWith,
+    copy,
+  };
 }
 
 const countsWith = (...all: Given[]) => Promise.all(all.map((given) => newExpiry(given).deletedCount()));
 
-test("a round deletes no more than a batch, and nothing that queues or compaction still need", async () => {
+test("a round deletes no more than a batch, and nothing that queues or a holder still need", async () => {
   assert.deepEqual(
     await countsWith(
       {},
       { limits: { ...LIMITS, deleteBatchMaxFiles: 2 } },
       { derived: { ...DERIVED, durableOffset: FILE } },
-      { keepFrom: () => 3 * FILE + 5 },
+      { holder: { firstNeededOffset: () => 3 * FILE + 5 } },
       { state: { cleanNow: false } },
     ),
     [5, 2, 1, 3, 0],
   );
 });
 
-test("files with timed or half messages stay until the disk is short of room", async () => {
-  const waitingFrom = () => 2 * FILE + 5;
-  assert.deepEqual(
-    await countsWith(
-      { waitingFrom },
-      { waitingFrom, state: { cleanForcibly: true } },
-      { waitingFrom, state: { isFull: true } },
-      { waitingFrom, keepFrom: () => FILE, state: { cleanForcibly: true } },
-    ),
-    [2, 5, 5, 1],
+test("a holder that can't carry keeps its file on a full disk, and refused sends name it", async () => {
+  const { carryWith, deletedCount, refusal, holders } = newExpiry({
+    state: { cleanForcibly: true, isFull: true },
+  });
+  const remove = carryWith(() => assert.fail("EIO"));
+  const hold = "the oldest log file is kept for things: EIO";
+  const lines = await logged(async () =>
+    assert.deepEqual([await deletedCount(), await deletedCount()], [0, 0])
   );
+  assert.deepEqual([lines, refusal.now?.message], [["it is full", hold], `it is full (${hold})`]);
+  remove();
+  assert.deepEqual([await deletedCount(), holders.hold, refusal.now?.message], [5, undefined, "it is full"]);
+});
+
+test("a held file goes after the hour of deletions too, and a hold ends when its file is not due", async () => {
+  let neededOffset = 0;
+  const limits = { ...LIMITS };
+  const { deletedCount, disk, holders } = newExpiry({
+    limits,
+    holder: { firstNeededOffset: () => neededOffset },
+  });
+  assert.equal(await deletedCount(), 0);
+  disk.cleanNow = false;
+  neededOffset = FILE;
+  assert.deepEqual([await deletedCount(), holders.hold?.holder], [1, "things"]);
+  limits.fileReservedHours = 72;
+  assert.deepEqual([await deletedCount(), holders.hold], [1, undefined]);
+});
+
+test("a file stays if its copies are lost, and until they are confirmed", async () => {
+  const { carryWith, copy, deletedCount, holders, set, refusal } = newExpiry();
+  const remove = carryWith(() => (copy(), holders.onLoss(0, new Error("ENOSPC"))));
+  assert.deepEqual([await deletedCount(), holders.hold?.reason], [0, "ENOSPC"]);
+  remove();
+  set.confirmedOffset = 6 * FILE;
+  refusal.refuse("REPLACED", "", false);
+  assert.deepEqual([await deletedCount(), holders.hold?.reason], [
+    0,
+    "the slaves have not confirmed their copies",
+  ]);
+  set.confirmedOffset = 7 * FILE;
+  assert.equal(await deletedCount(), 6);
+});
+
+test("a log that is full of carried copies is not copied again and again", async () => {
+  const { carryWith, copy, deletedCount, holders } = newExpiry();
+  carryWith(copy);
+  assert.deepEqual([await deletedCount(), await deletedCount()], [6, 6]);
+  assert.match(holders.hold!.reason, /would free no space/);
+});
+
+test("a slave carries nothing, and deletes what its master has deleted once it has the copies", async () => {
+  const { carryWith, deletedCount, holders, events, log, refusal } = newExpiry({ isCopy: true });
+  carryWith();
+  const countWith = (minOffset: number, aheadBytes: number) => {
+    holders.askMaster = async () => ({ minOffset, maxOffset: log.appendedOffset + aheadBytes });
+    return deletedCount();
+  };
+  assert.deepEqual([await deletedCount(), await countWith(FILE, 0), await countWith(2 * FILE, 1)], [0, 1, 1]);
+  append(log, "copy");
+  assert.equal(await countWith(3 * FILE, 1), 2);
+  refusal.refuse("DISK_FULL", "", false);
+  assert.equal(await deletedCount(), 3, "a slave without room for the copies must delete first");
+  assert.doesNotMatch(events.join(), /keep/);
 });
 
 test("files go before their queues are durable only if nothing else makes room", async () => {
@@ -100,7 +187,7 @@ test("files go before their queues are durable only if nothing else makes room",
     }, { derived: { ...behind, needsRoom: true }, state: { cleanNow: false } }),
     [0, 0, 4, 4],
   );
-  const gone = newExpiry({ derived: behind, uploadedOffset: () => 0, keepsOldFiles: () => true });
+  const gone = newExpiry({ derived: behind, holder: {} });
   gone.removeFirst();
   assert.deepEqual([await gone.deletedCount(), gone.events[0]], [1, "begin 0!"]);
 });
@@ -113,29 +200,10 @@ test("a write that found no room makes a round due, and another failure does not
   }
 });
 
-test("files wait for their upload unless a full disk may lose them, which is logged", async () => {
-  const uploadedOffset = () => 3 * FILE;
-  const crowded = { uploadedOffset, state: { cleanForcibly: true } };
-  const lines = await logged(async () => {
-    assert.deepEqual(
-      await countsWith(
-        { uploadedOffset },
-        { ...crowded, limits: { ...LIMITS, cleanForcibly: false } },
-        crowded,
-        {},
-      ),
-      [3, 3, 5, 5],
-    );
-  });
-  assert.deepEqual(lines.map((line) => /ends at (\d+) is deleted, and may be missing/.exec(line)?.[1]), [
-    "4096",
-    "5120",
-  ]);
-});
-
 test("queues and index are trimmed before a deletion ends, and the tier copies each file between deletions", async () => {
   const limits = { ...LIMITS, deleteBatchMaxFiles: 2 };
-  const [plain, kept] = [newExpiry({ limits }), newExpiry({ limits, keepsOldFiles: () => true })];
+  const [plain, kept] = [newExpiry({ limits }), newExpiry({ limits })];
+  kept.carryWith();
   assert.deepEqual([plain.expiry.isExpiring, plain.expiry.queuesAreTrimmed], [false, true]);
   await Promise.all([plain.deletedCount(), kept.deletedCount()]);
   assert.equal(plain.events.join(), "begin 0!,trim 2!,delete 2!,index 2!,end 2");

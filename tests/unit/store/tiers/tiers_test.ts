@@ -120,12 +120,12 @@ test("during an outage the disk is served, files wait, and no reader is moved on
     assert.equal(lines.length, 2, lines.join("\n"));
   }));
 
-test("a full disk costs files that were not uploaded only with cleanFileForciblyEnable", () =>
+test("a full disk costs no file that is not uploaded, and one that is removed by hand leaves a gap", () =>
   Site.with(async (site) => {
     let freeBytes = 100;
     const files = { ...diskFiles, space: () => ({ totalBytes: 100, freeBytes, usableBytes: freeBytes }) };
-    const limits = { files, diskCleanForciblyPercent: 85, cleanForcibly: false };
-    let store = await site.open("store", limits);
+    const limits = { files, diskCleanForciblyPercent: 85, cleanForcibly: true };
+    const store = await site.open("store", limits);
     await site.send(store, "T", "old", 10);
     await site.expire(store);
     site.isAway = true;
@@ -135,12 +135,10 @@ test("a full disk costs files that were not uploaded only with cleanFileForcibly
     const endMs = site.clock.nowMs() + 3000;
     await site.until(() => site.clock.nowMs() > endMs);
     assert.ok(store.minPhysicalOffset < end);
-    await site.close(store);
-    const lines = await logged(async (soFar) => {
-      store = await site.open("store", { ...limits, cleanForcibly: true });
-      await site.until(() => soFar().some((line) => line.includes("may be missing from tiered storage")));
-    });
-    assert.ok(lines.length > 0);
+    assert.equal(store.holders.hold?.holder, "messages that are not in tiered storage yet");
+    const log = site.path("store/commitlog");
+    for (const name of readdirSync(log)) if (Number(name) < end) rmSync(join(log, name));
+    await site.until(() => store.minPhysicalOffset >= end);
     freeBytes = 100;
     site.isAway = false;
     await site.send(store, "T", "new", 10);

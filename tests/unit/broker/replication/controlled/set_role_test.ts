@@ -59,7 +59,7 @@ function opened(t: TestContext, given: Given = {}) {
     confirmedOffset: 80,
     writtenOffset: 100,
     maxPhysicalOffset: 100,
-    limitForcedDeletion: hook("deletion"),
+    holders: { add: (holder: { firstNeededOffset: never }) => hook("deletion")(holder.firstNeededOffset) },
     onQueueRestart: hook("restart"),
     topics: () => [],
     minOffset: () => 0,
@@ -234,9 +234,10 @@ test("backups learn the epoch, the role, and the confirmed part of the log", asy
 test("a full disk costs a master nothing and a slave only what is consumed, until no member has room", (t) => {
   for (const [following, limit] of [[undefined, 0], [FOLLOWING, 40]] as const) {
     const { hooks, member } = opened(t, { following });
-    assert.equal(hooks.deletion(0), limit);
+    assert.equal(hooks.deletion(true), limit);
+    assert.equal(hooks.deletion(false), Infinity);
     member.disk.hasNoRelief = true;
-    assert.equal(hooks.deletion(0), Infinity);
+    assert.equal(hooks.deletion(true), Infinity);
   }
 });
 

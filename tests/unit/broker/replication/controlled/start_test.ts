@@ -84,7 +84,7 @@ async function started(t: TestContext, given = {}) {
     };
     const store = {
       ...newStore(),
-      limitForcedDeletion() {},
+      holders: { add() {} },
       topics: () => [],
       onQueueRestart() {},
       dispatchUnconfirmed: note("close the role"),

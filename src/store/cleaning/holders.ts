@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * The one list of everything that needs old log files. A file is deleted once no holder needs it.
+ *
+ * On a master, a holder *carries* what it needs: it appends that again, as the kind "carry". The file goes only after
+ * these copies are flushed and confirmed, so a crash or a failover leaves the original, the copy or both. A slave
+ * can't append. It keeps the file until the need has ended or its master has deleted the same file.
+ */
+import { getLogger } from "@logtape/logtape";
+import { type Clock, sleep } from "../../base/loop/clock.ts";
+import { messageOf } from "../../base/message_of.ts";
+import type { CommitLog } from "../log/commit_log.ts";
+import type { Refusal } from "../log/refusal.ts";
+import type { Appended } from "../types.ts";
+import { CarriedBytes } from "./carried_bytes.ts";
+
+const logger = getLogger(["rmq", "store"]);
+
+const CONFIRMATION_TIMEOUT_MS = 3000;
+const CONFIRMATION_POLL_MS = 10;
+/** Copies stop before they take the room of consumers, so the disk is checked after this many bytes of them. */
+const DISK_CHECK_BYTES = 4 << 20;
+
+export interface LogHolder {
+  /** What is kept, in the plural, for operators: "timed messages". */
+  readonly name: string;
+  /** Each member of a set meets this need by itself, outside the log. A slave then carries too. */
+  readonly isPerMember?: boolean;
+  /**
+   * A log offset at or before the first needed record; Infinity if there is none. If it throws, the file stays.
+   * @param isEarly the file has not expired, and would be deleted for space
+   */
+  firstNeededOffset(isEarly: boolean): number;
+  /** Saves what it needs from the log before `endOffset`. If it rejects, the file stays, even on a full disk. */
+  carryForward?(endOffset: number): Promise<void>;
+}
+
+/** Why the oldest log file stays, although it is due for deletion. */
+export interface LogHold {
+  /** The holder's name. */
+  readonly holder: string;
+  readonly reason: string;
+  /** False if the holder only waits, as a slave does for its master. */
+  readonly hasFailed: boolean;
+  /** By the monotonic clock. */
+  readonly sinceMs: number;
+}
+
+export interface LogHoldersOptions {
+  readonly clock: Clock;
+  readonly log: Pick<CommitLog, "minOffset" | "appendedOffset" | "flushedOffset" | "fileBytes">;
+  readonly refusal: Pick<Refusal, "of">;
+  readonly isCopy: () => boolean;
+  /** Makes all appends so far durable. */
+  readonly flush: () => Promise<void>;
+  readonly confirmedOffset: () => number;
+  readonly checkDisk: () => void;
+}
+
+export class LogHolders {
+  hold: LogHold | undefined;
+  /** On a slave: asks for the extent of the master's log. Undefined while there is no master. */
+  askMaster: () => Promise<{ minOffset: number; maxOffset: number }> | undefined = () => undefined;
+  readonly #options: LogHoldersOptions;
+  readonly #holders = new Set<LogHolder>();
+  readonly #carried: CarriedBytes;
+  /** The end of the last copy in the log. */
+  #carriedOffset = 0;
+  #lastCarrier = "";
+  #uncheckedBytes = 0;
+  /** Why copies of the current file were not stored. */
+  #loss: Error | undefined;
+  /** The master's log when it had first deleted the file that this slave keeps. */
+  #masterLog = { minOffset: 0, maxOffset: 0 };
+
+  constructor(options: LogHoldersOptions) {
+    this.#options = options;
+    this.#carried = new CarriedBytes(options.log, options.clock);
+  }
+
+  /** Holders carry in the order in which they were added. @returns a function that removes the holder */
+  add(holder: LogHolder): () => void {
+    this.#holders.add(holder);
+    return () => void this.#holders.delete(holder);
+  }
+
+  /** Call for each append of the kind "carry". */
+  onCarried({ physicalOffset, endOffset }: Pick<Appended, "physicalOffset" | "endOffset">): void {
+    this.#carriedOffset = endOffset;
+    this.#carried.add(physicalOffset, endOffset - physicalOffset);
+    this.#uncheckedBytes += endOffset - physicalOffset;
+    if (this.#uncheckedBytes < DISK_CHECK_BYTES) return;
+    this.#uncheckedBytes = 0;
+    this.#options.checkDisk();
+  }
+
+  /** Call when the records from `fromOffset` on were not stored. */
+  onLoss(fromOffset: number, error: Error): void {
+    if (fromOffset >= this.#carriedOffset) return;
+    this.#loss = error;
+    // A failed write takes its records back. After a failed sync they stay, and are never flushed.
+    this.#carriedOffset = Math.min(this.#carriedOffset, this.#options.log.appendedOffset);
+  }
+
+  /**
+   * Frees the log before `endOffset` of all holders.
+   * @param run runs work that may take long
+   * @returns whether that part may be deleted; if not, `hold` says why
+   */
+  async release(
+    endOffset: number,
+    isEarly: boolean,
+    run: <T>(work: () => Promise<T>) => Promise<T>,
+  ): Promise<boolean> {
+    const carriers: LogHolder[] = [];
+    let name = "";
+    try {
+      for (const holder of this.#holders) {
+        name = holder.name;
+        if (holder.firstNeededOffset(isEarly) >= endOffset) continue;
+        if (this.#options.isCopy() && !holder.isPerMember) {
+          if (await run(() => this.#hasMasterDeleted(endOffset))) continue;
+          return this.#keep(name, "this slave waits until its master has copied them forward", false);
+        }
+        if (holder.carryForward === undefined) return this.#keep(name, "they are still needed here", false);
+        if (!holder.isPerMember && this.#carried.fillsLog) {
+          return this.#keep(
+            name,
+            "waiting messages fill the log, so copying them would free no space",
+            false,
+          );
+        }
+        carriers.push(holder);
+      }
+      this.#loss = undefined;
+      for (const holder of carriers) {
+        name = holder.name;
+        this.#lastCarrier = name;
+        await run(() => holder.carryForward!(endOffset));
+      }
+      name = this.#lastCarrier;
+      await this.#secureCopies();
+    } catch (error) {
+      return this.#keep(name, messageOf(error), true);
+    }
+    this.hold = undefined;
+    return true;
+  }
+
+  /** @throws unless no crash and no failover can remove the copies */
+  async #secureCopies(): Promise<void> {
+    const { clock, log, flush, confirmedOffset } = this.#options;
+    // A need may also have ended by a delivery, whose record must be durable too.
+    await flush().catch((error) => {
+      if (log.flushedOffset < this.#carriedOffset) throw error;
+    });
+    if (this.#loss !== undefined) throw this.#loss;
+    for (let waitedMs = 0; confirmedOffset() < this.#carriedOffset; waitedMs += CONFIRMATION_POLL_MS) {
+      const isOver = waitedMs >= CONFIRMATION_TIMEOUT_MS || this.#options.refusal.of("state") !== undefined;
+      if (isOver) throw new Error("the slaves have not confirmed their copies");
+      await sleep(clock, CONFIRMATION_POLL_MS);
+    }
+  }
+
+  /** Whether the master has deleted the file, and this slave has the copies or can't get them before it deletes. */
+  async #hasMasterDeleted(endOffset: number): Promise<boolean> {
+    const { log, refusal } = this.#options;
+    if (this.#masterLog.minOffset < endOffset) {
+      this.#masterLog = await this.askMaster()?.catch(() => undefined) ?? this.#masterLog;
+    }
+    const { minOffset, maxOffset } = this.#masterLog;
+    return minOffset >= endOffset &&
+      (log.appendedOffset >= maxOffset || refusal.of("copy")?.reason === "DISK_FULL");
+  }
+
+  #keep(holder: string, reason: string, hasFailed: boolean): false {
+    const { clock, refusal } = this.#options;
+    const before = this.hold;
+    this.hold = { holder, reason, hasFailed, sinceMs: before?.sinceMs ?? clock.monotonicMs() };
+    const isNew = before?.holder !== holder || before.reason !== reason;
+    if (isNew && refusal.of("state")?.reason !== "SHUT_DOWN") {
+      logger[hasFailed ? "warn" : "info"]("{hold}", { hold: describeHold(this.hold) });
+    }
+    return false;
+  }
+}
+
+export function describeHold({ holder, reason }: LogHold): string {
+  return `the oldest log file is kept for ${holder}: ${reason}`;
+}
