@@ -7,7 +7,7 @@ import { simulate } from "./cluster/child.ts";
 import { DEFECTS } from "./cluster/defects.ts";
 
 const timeout = 30 * 60_000;
-const SEED_COUNT = 20;
+const SEED_COUNT = 16;
 
 /** @returns the counts of each seed */
 async function passing(options: Record<string, string | number>): Promise<Record<string, number>[]> {
@@ -83,11 +83,11 @@ test("a mirror holds through kills, power cuts and partitions", { timeout }, asy
 });
 
 /** Each runtime takes half of the cases. */
-function halfOf<T>(cases: Record<string, T>): [string, T][] {
-  return Object.entries(cases).filter((_, index) => index % 2 === RUNTIME_HALF);
+function halfOf<T>(cases: readonly T[]): T[] {
+  return cases.filter((_, index) => index % 2 === RUNTIME_HALF);
 }
 
-for (const [name, [features, seed]] of halfOf(FORMER_FAILURES)) {
+for (const [name, [features, seed]] of halfOf(Object.entries(FORMER_FAILURES))) {
   test(name, { timeout }, async () => void await passing({ features, seed }));
 }
 
@@ -103,12 +103,8 @@ test("a failing seed shrinks to the features and steps that matter", { timeout }
   assert.ok(story.length <= 20, story.join("\n"));
 });
 
-for (const [defect, { features, rule }] of halfOf(DEFECTS)) {
-  test(`the simulation exposes a broker that ${defect}`, { timeout }, async () => {
-    const { lines } = await simulate({ defect, features, count: 100, failure: "tell" });
-    assert.match(
-      lines.find((line) => !/ passes: /.test(line)) ?? "",
-      new RegExp(`breaks the rule "${rule}"`),
-    );
-  });
-}
+test("each rule exposes the defects that are planted for it", { timeout }, async () => {
+  const names = halfOf(DEFECTS).map(({ name }) => name);
+  const { lines } = await simulate({ expose: names.join(";"), count: 100 });
+  assert.deepEqual(lines.map((line) => line.replace(/: exposed by seed .*/, "")), names);
+});

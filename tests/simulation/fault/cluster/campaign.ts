@@ -21,18 +21,26 @@ if (!(Number(minutes) > 0 && Number(cores) >= 1)) {
 
 const firstSeed = randomInt(SEEDS_PER_CORE, 1000 * SEEDS_PER_CORE);
 let passedCount = 0;
+const totals: Record<string, number> = {};
+
+function addCounts(line: string): void {
+  const { digest: _, ...counts }: Record<string, number> = JSON.parse(line.slice(line.indexOf("{")));
+  for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
+}
 
 async function runCore(index: number): Promise<boolean> {
   const seed = firstSeed + index * SEEDS_PER_CORE;
   const options = { ...given, seed, count: SEEDS_PER_CORE, seconds: Number(minutes) * 60 };
   const { isPassed } = await simulate(options, (line) => {
-    if (!/^seed \d+ passes/.test(line)) console.log(line);
-    else if (++passedCount % 100 === 0) console.log(`${passedCount} seeds have passed`);
+    if (!/^seed \d+ passes/.test(line)) return console.log(line);
+    addCounts(line);
+    if (++passedCount % 100 === 0) console.log(`${passedCount} seeds have passed`);
   });
   return isPassed;
 }
 
 console.log(`running seeds from ${firstSeed} for ${minutes} minutes`);
 const outcomes = await Promise.all(Array.from({ length: Number(cores) }, (_, index) => runCore(index)));
+for (const name of Object.keys(totals).sort()) console.log(`${String(totals[name]).padStart(12)} ${name}`);
 console.log(`${passedCount} seeds passed, ${outcomes.filter((isPassed) => !isPassed).length} failed`);
 process.exitCode = outcomes.every(Boolean) ? 0 : 1;

@@ -11,6 +11,9 @@ export interface Feature {
   readonly weight?: number;
   /** At least one of these must be on. */
   readonly needs?: readonly string[];
+  /** These are switched on with it. */
+  readonly includes?: readonly string[];
+  /** Only for features that contradict each other, never for a pair that fails. */
   readonly excludes?: readonly string[];
   /** For the configuration of every broker. */
   readonly keys?: readonly string[];
@@ -18,6 +21,8 @@ export interface Feature {
   setUp?(world: World, random: SeededRandom): Promise<void> | void;
   /** One step. It runs outside every process, and tells what it does. */
   act?(world: World, random: SeededRandom): void;
+  /** Runs in the operator's process after the last step, while faults may still last. */
+  finish?(world: World, random: SeededRandom): Promise<void>;
   /** Runs in the operator's process, once all faults have healed and all messages have arrived. */
   audit?(world: World, random: SeededRandom): Promise<void>;
 }

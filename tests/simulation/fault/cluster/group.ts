@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A consumer group with two members, each a process that runs the TypeScript client. */
 import { Consumer, type Message, SimpleConsumer } from "../../../../src/client/mod.ts";
+import type { Decision, Excuse, Terms } from "./model/excuses.ts";
 import { connectionOf, idsIn, parseBody, TOPIC } from "./producers.ts";
 import { type Process, sleep } from "./runtime/process.ts";
 import type { World } from "./world.ts";
@@ -10,10 +11,13 @@ export type Mode = "pull" | "pop" | "ordered" | "broadcast";
 const LEASE_MS = 6000;
 /** A late ack succeeds and changes nothing. A lease can begin five seconds before its response, on a slow disk. */
 const IN_TIME_MS = LEASE_MS - 5100;
+const RETRY_COUNT = 2;
 const RETRY_DELAYS_MS = [3000, 15_000];
 /** Longer than a handler may take. */
 const HANG_MS = 20_000;
 const MAX_HANDLING_MS = 12_000;
+/** By then the brokers know that a connection has closed. */
+const CLOSE_MS = 100;
 
 interface Member {
   /** Its name in the model. */
@@ -27,6 +31,8 @@ interface Member {
 
 export class Group {
   readonly members: readonly Member[];
+  /** The ids of the messages that a member has pulled and sent back. */
+  readonly failedPulls = new Set<number>();
   #isAway = true;
   /** `reader id` of the messages that have failed once. */
   readonly #failed = new Set<string>();
@@ -42,7 +48,7 @@ export class Group {
         topic: TOPIC,
         startsAtFirst: true,
         isOrdered: mode === "ordered",
-        movesRetries: mode === "pull",
+        maxAttempts: RETRY_COUNT + 1,
       });
     }
   }
@@ -54,7 +60,7 @@ export class Group {
   get creation(): string {
     const broadcast = this.mode === "broadcast" ? " --delivery broadcast --member-timeout 7d" : "";
     const retention = this.world.has("long retention") ? " --dlq-retention 365d" : "";
-    return `group create ${this.name} --replace --retries 2${broadcast}${retention}`;
+    return `group create ${this.name} --replace --retries ${RETRY_COUNT}${broadcast}${retention}`;
   }
 
   /** Runs in the operator's process. */
@@ -83,10 +89,18 @@ export class Group {
     });
   }
 
-  /** Tells the model that messages may come again, for as long as `change` takes and its outcome is unknown. */
-  async repeating(change: () => Promise<boolean>): Promise<void> {
-    const ends = this.readers.map((reader) => this.world.model.mayRepeat(reader));
-    if (await change()) { for (const end of ends) end(); }
+  beginExcuse(terms: Terms): Excuse {
+    return this.world.model.beginExcuse({ ...terms, readers: this.readers });
+  }
+
+  /** For a member that reads no responses. */
+  beginLosingResponses(decision: Decision = "lost response"): Excuse {
+    return this.beginExcuse({
+      allows: "early dead letter",
+      decision,
+      covers: () => true,
+      isOnce: true,
+    });
   }
 
   /** Shows the model the dead letters. @returns false if a broker has not answered */
@@ -96,12 +110,14 @@ export class Group {
       /no dead letters/,
     );
     if (answer === undefined) return false;
-    const letters: { state: string; message: { body: string } }[] = answer.letters ?? [];
-    const ids = (isDead: boolean) =>
-      letters.filter(({ state }) => (state === "dead") === isDead).map(({ message }) =>
-        parseBody(message.body).id
-      );
-    for (const reader of this.readers) this.world.model.listedDeadLetters(reader, ids(true), ids(false));
+    const listed: { state: string; message: { body: string; storedMs: number } }[] = answer.letters ??
+      [];
+    const letters = listed.map(({ state, message }) => ({
+      id: parseBody(message.body).id,
+      storedMs: message.storedMs,
+      isResent: state !== "dead",
+    }));
+    this.world.model.listedDeadLetters(this.readers, letters);
     return true;
   }
 
@@ -120,6 +136,7 @@ export class Group {
     };
     member.process.onDeath = () => {
       member.process = member.consumer = undefined;
+      this.beginLosingResponses().end(CLOSE_MS);
       this.world.scheduler.after(1500, () => this.#startMember(member));
     };
   }
@@ -138,7 +155,9 @@ export class Group {
       ...this.#options,
       batchCount: 1,
       onMessages: async ([{ body }]) => {
-        if (!await this.#handle(member, process, body)) throw new Error("the handler fails");
+        if (await this.#handle(member, process, body)) return;
+        this.failedPulls.add(parseBody(body).id);
+        throw new Error("the handler fails");
       },
     });
     member.consumer = consumer;

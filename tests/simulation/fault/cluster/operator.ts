@@ -39,6 +39,10 @@ export class Operator {
     this.process = world.spawn("operator", () => {}, filesWithPassword());
   }
 
+  get isBusy(): boolean {
+    return this.#isBusy;
+  }
+
   /** Does nothing while the last task lasts. */
   begin(task: () => Promise<unknown>): void {
     if (this.#isBusy) return;

@@ -40,8 +40,13 @@ export function planOf(seed: number, only?: readonly string[], also: readonly st
   return { seed, features, steps };
 }
 
-/** Leaves out each feature that lacks an earlier one which it needs, or meets one which it excludes. */
-function consistent(features: readonly Feature[]): Feature[] {
+/**
+ * Adds the features that the chosen ones include. Leaves out each that lacks an earlier one which it needs, or meets
+ * one which it excludes.
+ */
+function consistent(chosen: readonly Feature[]): Feature[] {
+  const included = chosen.flatMap(({ includes = [] }) => includes);
+  const features = FEATURES.filter((feature) => chosen.includes(feature) || included.includes(feature.name));
   const kept: Feature[] = [];
   const isKept = (name: string) => kept.some((feature) => feature.name === name);
   for (const feature of features) {

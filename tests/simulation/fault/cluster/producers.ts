@@ -64,7 +64,7 @@ export class Producers {
     const { model } = this.#world;
     return orders.map((order) => {
       const { key, ttlMs, delayLevel, delayMs = delayLevel && delayLevel * 1000 } = order;
-      const id = model.sent({ topic: TOPIC, key, ttlMs, delayMs, mayBeStoredTwice: delayMs !== undefined });
+      const id = model.sent({ topic: TOPIC, key, ttlMs, delayMs });
       this.#world.work(this.process, () => this.attempt(id, order));
       return id;
     });

@@ -6,16 +6,12 @@ import { configure, type LogRecord } from "@logtape/logtape";
 import { onBrokenInvariant } from "../../../../src/base/invariant.ts";
 import { clientConnections } from "../../../../src/base/os/descriptors.ts";
 import { SeededRandom } from "../../../harness/seeded_random.ts";
-import type { Violation } from "./model.ts";
-import { LOG_HAS_EXPIRED, resynchronize } from "./features/days_away.ts";
+import type { Violation } from "./model/model.ts";
 import type { Plan } from "./plan.ts";
-import { Producers, TOPIC } from "./producers.ts";
-import { sleep } from "./runtime/process.ts";
+import { requireDeliveries, requireSends } from "./progress.ts";
 import { Scheduler } from "./runtime/scheduler.ts";
 import { World } from "./world.ts";
 
-/** Covers the slowest retry, the longest wait for an absent master, and the refresh of routes. */
-const PROGRESS_MS = 200_000;
 const MAX_PHASE_MS = 600_000;
 
 export interface Result {
@@ -38,9 +34,7 @@ export async function watchErrors(showsLogs: boolean): Promise<void> {
   const sink = ({ message, properties: { error } }: LogRecord) => {
     const { running } = Scheduler;
     if (running === undefined || running.isDead) return;
-    const text = message.join("");
-    if (showsLogs) current!.tell(`    ${running.name}: ${text}`);
-    if (LOG_HAS_EXPIRED.test(text)) resynchronize(current!, running.name);
+    if (showsLogs) current!.tell(`    ${running.name}: ${message.join("")}`);
     if (error instanceof Error && /^(Type|Range|Reference)Error$/.test(error.name)) {
       current!.onError(running, error);
     }
@@ -74,13 +68,17 @@ export async function runPlan({ seed, features, steps }: Plan): Promise<Result> 
     feature.act!(world, new SeededRandom(seed));
     await scheduler.run(pauseMs, isBroken);
   }
+  for (const { name, finish } of features) {
+    if (finish === undefined) continue;
+    await scheduler.run(MAX_PHASE_MS, () => isBroken() || !world.operator.isBusy);
+    await operate(() => finish(world, world.randomFor(`finish of ${name}`)));
+  }
   await finishPending();
   world.isHealing = true;
   if (!isBroken()) world.tell("all faults have healed, and handlers succeed");
-  const producers = world.the(Producers);
-  for (const set of world.servers.sets) world.work(producers.process, () => sendUntilStored(world, set));
-  await finishPending();
-  await operate(() => settle(world));
+  await operate(() => requireSends(world));
+  await operate(() => requireDeliveries(world));
+  model.judge();
   for (const { name, audit } of features) {
     if (audit !== undefined) await operate(() => audit(world, world.randomFor(`audit of ${name}`)));
   }
@@ -98,27 +96,6 @@ export async function runPlan({ seed, features, steps }: Plan): Promise<Result> 
 
 async function setUp(world: World): Promise<void> {
   for (const feature of world.features) await feature.setUp?.(world, world.randomFor(feature.name));
-}
-
-async function sendUntilStored(world: World, brokerName: string): Promise<void> {
-  const { model, scheduler } = world;
-  const endMs = scheduler.elapsedMs + PROGRESS_MS;
-  while (!await world.the(Producers).attempt(model.sent({ topic: TOPIC }), { brokerName })) {
-    if (scheduler.elapsedMs > endMs) return model.fail("stuck", `${brokerName} acknowledges no send`);
-    await sleep(3000);
-  }
-}
-
-/** Waits until nothing is owed. The dead letters are listed first, because a resend takes some off the list. */
-async function settle(world: World): Promise<void> {
-  const { model, scheduler, groups } = world;
-  const endMs = scheduler.elapsedMs + PROGRESS_MS;
-  for (let pauseMs = 1000; scheduler.elapsedMs < endMs; pauseMs = Math.min(2 * pauseMs, 16_000)) {
-    await sleep(pauseMs);
-    const listed = await Promise.all(groups.map((group) => group.listDeadLetters()));
-    if (listed.every(Boolean) && model.isSettled) break;
-  }
-  model.judge();
 }
 
 /** Releases what the processes have counted in modules that the next run shares. */

@@ -17,9 +17,11 @@ const OPTIONS = {
   with: { type: "string" },
   /** Plants this defect of `defects.ts`. */
   defect: { type: "string" },
+  /** Names separated by semicolons. Plants each in turn, and runs seeds with its features until one breaks its rule. */
+  expose: { type: "string" },
   /** Prints the story of each seed, with the logs of all processes. */
   logs: { type: "boolean", default: false },
-  /** What follows a failure: `shrink` prints its shortest story, `tell` its story, and `go-on` the next seed. */
+  /** What follows a failure: `shrink` prints its shortest story, `tell` its story, and `go-on` also the next seed. */
   failure: { type: "string", default: "shrink" },
 } as const;
 
@@ -29,8 +31,14 @@ export async function runSeeds(args: string[], realNow: () => number): Promise<n
   const endMs = realNow() + Number(values.seconds) * 1000;
   const first = Number(values.seed);
   let status = 0;
-  if (values.defect !== undefined) DEFECTS[values.defect].plant();
+  if (values.defect !== undefined) defectOf(values.defect).plant();
   await watchErrors(values.logs);
+  if (values.expose !== undefined) {
+    for (const name of values.expose.split(";")) {
+      console.log(`${name}: ${await expose(name, first, Number(values.count))}`);
+    }
+    return status;
+  }
   for (let seed = first; seed < first + Number(values.count) && realNow() < endMs; seed++) {
     const plan = planOf(seed, values.features?.split(","), values.with?.split(","));
     const result = await runPlan(plan);
@@ -42,13 +50,37 @@ export async function runSeeds(args: string[], realNow: () => number): Promise<n
     }
     status = 1;
     console.log(`seed ${seed} breaks the rule "${violation.rule}": ${violation.text}`);
-    if (values.failure === "go-on") continue;
+    if (values.failure === "go-on") {
+      console.log(describe(plan, result));
+      continue;
+    }
     const breaksRule = async (plan: Plan) => (await runPlan(plan)).violation?.rule === violation.rule;
     const shown = values.failure === "tell" ? plan : await shrink(plan, breaksRule);
     console.log(describe(shown, shown === plan ? result : await runPlan(shown)));
     break;
   }
   return status;
+}
+
+function defectOf(name: string): typeof DEFECTS[number] {
+  const defect = DEFECTS.find((one) => one.name === name);
+  if (defect === undefined) throw new Error(`unknown defect "${name}"`);
+  return defect;
+}
+
+/** @returns the outcome in words */
+async function expose(name: string, firstSeed: number, count: number): Promise<string> {
+  const { plant, features, rule } = defectOf(name);
+  const repair = plant();
+  try {
+    for (let seed = firstSeed; seed < firstSeed + count; seed++) {
+      const { violation } = await runPlan(planOf(seed, features.split(",")));
+      if (violation?.rule === rule) return `exposed by seed ${seed}: ${violation.text.split("\n")[0]}`;
+    }
+    return `no seed breaks the rule "${rule}"`;
+  } finally {
+    repair();
+  }
 }
 
 function describe({ features }: Plan, { story, violation }: Result): string {

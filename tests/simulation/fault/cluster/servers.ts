@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The name server, the controllers and the brokers of a run. Only etcd is imitated. */
 import { type RunningBroker, startBroker } from "../../../../src/broker/broker.ts";
+import type { Operations } from "../../../../src/broker/operations.ts";
 import { mqttServers } from "../../../../src/cli/server/mqtt.ts";
 import { Controller } from "../../../../src/controller/controller.ts";
 import { startNameServer } from "../../../../src/namesrv/name_server.ts";
@@ -13,12 +14,13 @@ import { MemoryEngine } from "../../../harness/memory_engine.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
 import { nameServerSettingsOf } from "../../../harness/name_server_settings.ts";
 import type { SeededRandom } from "../../../harness/seeded_random.ts";
+import { generatedMemberKeys, generatedPreferredMasterDelayMs } from "./generated.ts";
 import { ANY_PORT } from "./runtime/network.ts";
 import { type Process, sleep } from "./runtime/process.ts";
 import type { World } from "./world.ts";
 
 export const LOG_FILE_BYTES = 32_768;
-export const LOG_RETENTION_HOURS = 24;
+export const LOG_RETENTION_HOURS = 72;
 export const ROOT = { accessKey: "root", secretKey: "simulated-secret" };
 export const CATALOG_KEY = "catalogSet=broker-a";
 const CONTROLLER_PORT = 9878;
@@ -82,12 +84,17 @@ export class BrokerMachine extends Machine {
   files: MemoryFiles;
   /** How long a sync takes at most. */
   maxSyncMs = 3;
+  lastPowerCutMs = -Infinity;
   broker: RunningBroker | undefined;
   #config: MemoryBrokerConfig | undefined;
 
   constructor(world: World, name: string, readonly set: string, readonly keys: readonly string[]) {
     super(world, name, (process) => this.#run(process));
     this.files = this.newDisk();
+  }
+
+  get isFlushSynchronous(): boolean {
+    return this.#allKeys.findLast((key) => key.startsWith("flushDiskType=")) === "flushDiskType=SYNC_FLUSH";
   }
 
   newDisk(): MemoryFiles {
@@ -99,15 +106,19 @@ export class BrokerMachine extends Machine {
     });
   }
 
-  /** Stops as on SIGTERM. */
-  stop(): void {
-    const { process, broker } = this;
+  /** Stops as on SIGTERM. The run does not end before the process has. */
+  stop(onStopped: () => void): void {
+    const { process, broker, world } = this;
     if (broker === undefined) process?.kill();
     else process?.post(() => void broker.stop().catch(() => {}).then(() => process.kill()));
+    const check = () =>
+      process?.isDead === false ? world.later(`the stop of ${this.name}`, 100, check) : onStopped();
+    check();
   }
 
   cutPower(random: SeededRandom): void {
     this.world.host(this.name).bootCount++;
+    this.lastPowerCutMs = this.world.scheduler.elapsedMs;
     this.process?.kill(true);
     this.files = this.files.crash(random);
   }
@@ -118,8 +129,8 @@ export class BrokerMachine extends Machine {
     return this.files;
   }
 
-  async #run(process: Process): Promise<void> {
-    this.#config ??= memoryBrokerConfig([
+  get #allKeys(): string[] {
+    return [
       ...KEYS,
       ...this.world.features.flatMap(({ keys = [] }) => keys),
       `brokerName=${this.set}`,
@@ -127,7 +138,11 @@ export class BrokerMachine extends Machine {
       `brokerIP2=${this.ip}`,
       `namesrvAddr=${this.world.servers.nameServers}`,
       ...this.keys,
-    ]);
+    ];
+  }
+
+  async #run(process: Process): Promise<void> {
+    this.#config ??= memoryBrokerConfig(this.#allKeys);
     const { settings, live, blackList } = this.#config;
     try {
       const broker = await startBroker({
@@ -136,13 +151,18 @@ export class BrokerMachine extends Machine {
         configBlackList: blackList,
         files: process.files!,
         clock: process,
-        servers: mqttServers(settings),
+        servers: [(operations) => this.#onOpening(operations), ...mqttServers(settings)],
       });
       if (!process.isDead) this.broker = broker;
     } catch (error) {
       if (!process.isDead) this.world.tell(`${this.name} does not start: ${(error as Error).message}`);
       process.kill();
     }
+  }
+
+  /** A broker opens its servers anew for each role. */
+  async #onOpening(operations: Operations): Promise<undefined> {
+    if (operations.settings().brokerRole !== "SLAVE") this.world.outages.onNewMaster(this.set);
   }
 }
 
@@ -172,19 +192,27 @@ export class Servers {
     return [...new Set(this.brokers.map(({ set }) => set))];
   }
 
+  get controllers(): Machine[] {
+    return this.others.slice(1);
+  }
+
+  membersOf(set: string): BrokerMachine[] {
+    return this.brokers.filter((machine) => machine.set === set);
+  }
+
   start(): void {
     const world = this.#world;
+    const setCount = 1 + ["two sets", "three sets"].filter((name) => world.has(name)).length;
     const ofCatalog = [CATALOG_KEY, `innerClientAuthenticationCredentials=${JSON.stringify(ROOT)}`];
     this.others.push(nameServerMachine(world, "namesrv", world.has("catalog") ? ofCatalog : []));
     if (world.has("controlled sets")) {
       const etcd = new MemoryEngine(world.spawn("etcd", () => {}));
-      const main = (process: Process) => runController(process, etcd);
+      const delayMs = world.has("cluster init") ? generatedPreferredMasterDelayMs(setCount) : 0;
+      const main = (process: Process) => runController(process, etcd, delayMs);
       this.others.push(new Machine(world, "controller1", main), new Machine(world, "controller2", main));
     }
     for (const machine of this.others) machine.start();
-    this.addSet();
-    if (world.has("two sets")) this.addSet();
-    if (world.has("three sets")) this.addSet();
+    while (this.sets.length < setCount) this.addSet();
   }
 
   /** Waits in the operator's process until the name server knows a master of each set, and all slaves. */
@@ -217,9 +245,10 @@ export class Servers {
   #memberKeys(): string[][] {
     if (this.#world.has("slaves")) return [["brokerRole=SYNC_MASTER"], ["brokerRole=SLAVE", "brokerId=1"]];
     if (!this.#world.has("controlled sets")) return [[]];
-    const addresses = this.others.slice(1).map(({ ip }) => `${ip}:${CONTROLLER_PORT}`);
+    const addresses = this.controllers.map(({ ip }) => `${ip}:${CONTROLLER_PORT}`);
     const keys = ["enableControllerMode=true", `controllerAddr=${addresses.join(";")}`];
-    return [keys, keys];
+    const members = this.#world.has("cluster init") ? generatedMemberKeys() : [[], []];
+    return members.map((own) => [...own, ...keys]);
   }
 }
 
@@ -229,7 +258,11 @@ export function nameServerMachine(world: World, name: string, keys: readonly str
   return new Machine(world, name, (clock) => startNameServer(settings, { clock }));
 }
 
-async function runController(process: Process, etcd: MemoryEngine): Promise<void> {
+async function runController(
+  process: Process,
+  etcd: MemoryEngine,
+  preferredMasterDelayMs: number,
+): Promise<void> {
   const host = process.host.ip;
   const dispatch = new Dispatch();
   await RemotingServer.listen({ host, port: CONTROLLER_PORT, clock: process, dispatch });
@@ -239,6 +272,7 @@ async function runController(process: Process, etcd: MemoryEngine): Promise<void
     notifier: new RemotingClient({ clock: process, credentials: ROOT }),
     address: `${host}:${CONTROLLER_PORT}`,
     group: "rmq",
+    preferredMasterDelayMs,
   });
   dispatch.override(controller.handlers);
 }

@@ -5,10 +5,11 @@ import type { MemoryFiles } from "../../../harness/memory_files.ts";
 import { SeededRandom } from "../../../harness/seeded_random.ts";
 import type { Feature } from "./feature.ts";
 import type { Group } from "./group.ts";
-import { Model } from "./model.ts";
+import { Model } from "./model/model.ts";
 import { Operator } from "./operator.ts";
+import { Outages } from "./outages.ts";
 import { Network } from "./runtime/network.ts";
-import { type Host, Process } from "./runtime/process.ts";
+import { type Host, Process, running } from "./runtime/process.ts";
 import { Scheduler } from "./runtime/scheduler.ts";
 import { Servers } from "./servers.ts";
 
@@ -17,7 +18,8 @@ export const MAX_FAULT_SECONDS = 25;
 export class World {
   readonly story: string[] = [];
   readonly scheduler = new Scheduler((process, error) => this.onError(process, error));
-  readonly model = new Model(() => this.scheduler.wallMs, () => this.stamp);
+  readonly model = new Model(this.scheduler);
+  readonly outages: Outages = new Outages(this);
   readonly network: Network;
   readonly servers: Servers;
   readonly operator: Operator;
@@ -36,16 +38,12 @@ export class World {
     this.operator = new Operator(this);
   }
 
-  get stamp(): string {
-    return (this.scheduler.elapsedMs / 1000).toFixed(3).padStart(8);
-  }
-
   has(name: string): boolean {
     return this.features.some((feature) => feature.name === name);
   }
 
   tell(event: string): void {
-    this.story.push(`${this.stamp} ${event}`);
+    this.story.push(`${this.model.stamp} ${event}`);
   }
 
   /** Numbers of its own for each purpose, so that leaving out a step changes little else. */
@@ -83,6 +81,12 @@ export class World {
     const entry = { name: `work of ${process.name}` };
     this.pending.add(entry);
     process.post(() => work().finally(() => this.pending.delete(entry)));
+  }
+
+  /** Runs `work` in another process, and waits for it in the running one. */
+  call(process: Process, work: () => Promise<unknown>): Promise<void> {
+    const caller = running();
+    return new Promise((resolve) => this.work(process, () => work().then(() => caller.post(resolve))));
   }
 
   /** Tells of a fault, and ends it after a random time. */

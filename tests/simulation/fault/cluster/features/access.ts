@@ -44,16 +44,18 @@ export const revocations: Feature = {
     await world.operator.define(`acl allow guest --consume ${TOPIC} --group guests`);
     await new Group(world, "guests", pick(random, ["pull", "pop"] as const), "guest").create();
   },
-  act({ operator, model }, random) {
+  act({ operator, model, groups }, random) {
     const [revoke, grant] = pick(random, [
       ["user update guest --status disable", "user update guest --status enable"],
       [`acl deny guest --consume ${TOPIC} --replace`, `acl allow guest --consume ${TOPIC} --replace`],
     ]);
     operator.begin(async () => {
+      const excuse = groups.find(({ name }) => name === "guests")!.beginLosingResponses("revocation");
       if ((await operator.change(revoke)).isDone) model.setRight("guests", false);
       await sleep(random.between(1000, 15_000));
       model.setRight("guests", true);
       await operator.insist(grant);
+      excuse.end();
     });
   },
 };

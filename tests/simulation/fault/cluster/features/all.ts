@@ -5,6 +5,7 @@ import { backups } from "./backups.ts";
 import { blame } from "./blame.ts";
 import { catalog } from "./catalog.ts";
 import { compaction } from "./compaction.ts";
+import { lostMinority } from "./lost_minority.ts";
 import { work } from "./work.ts";
 import { daysAway } from "./days_away.ts";
 import { mirror } from "./mirror.ts";
@@ -25,6 +26,7 @@ export const FEATURES: readonly Feature[] = [
   ...GROUPS,
   blame,
   ...FAULTS,
+  lostMinority,
   ...MQTT,
   revocations,
   daysAway,

@@ -15,6 +15,7 @@ import { makeDurableDirectory } from "../../../../../src/store/files/make_direct
 import { memoryReader, STORE } from "../../../../harness/memory_broker.ts";
 import type { MemoryFiles } from "../../../../harness/memory_files.ts";
 import { type Feature, pick } from "../feature.ts";
+import { mayBeOn, type Message, waits } from "../model/message.ts";
 import { sleep } from "../runtime/process.ts";
 import type { World } from "../world.ts";
 import { ANY_GROUP } from "./groups.ts";
@@ -47,11 +48,48 @@ export const backups: Feature = {
       machine.process?.kill();
       machine.files.kill();
       machine.files = files;
-      model.restored(machine.set, backupMs);
+      excuseRestore(world, machine.set, backupMs);
       for (const group of groups) group.start();
+      if (world.has("catalog")) await recoverCatalog(world, machine.set);
     });
   },
 };
+
+/** A set loses what came after the start of its backup, and repeats what it has. */
+function excuseRestore({ model, groups, outages }: World, set: string, backupMs: number): void {
+  const decision = "restore";
+  const isOfSet = (message: Message) => mayBeOn(message, set);
+  const erased = new Set(
+    model.messages.filter((one) => isOfSet(one) && (one.acknowledgedMs ?? Infinity) >= backupMs),
+  );
+  for (const message of erased) message.isErased = true;
+  model.excuse({ allows: "loss", decision, covers: (message) => erased.has(message) });
+  model.excuse({ allows: "repeat", decision, covers: isOfSet });
+  // A mirror's target keeps the first copy of a message that the set stores again.
+  model.excuse({
+    allows: "duplicate",
+    decision,
+    covers: (one) => waits(one) || one.isSentRepeatedly === true,
+  });
+  model.erasedDeadLetters(isOfSet);
+  // If another set did not take a failed message back, a consumer that pulls may have sent its retry to this one.
+  for (const { name, failedPulls } of groups) {
+    const ids = new Set(failedPulls);
+    model.excuse({
+      allows: "loss",
+      decision,
+      readers: [name],
+      covers: ({ id, place }) => ids.has(id) && place?.broker !== set,
+    });
+  }
+  outages.strike();
+}
+
+/** The last step of restoring the catalog's home, as in the manual. */
+async function recoverCatalog({ operator, servers }: World, restored: string): Promise<void> {
+  const [home, other = home] = servers.sets;
+  if (restored === home) await operator.insist(`catalog adopt --from ${other} --yes`);
+}
 
 /** Runs a tool in a process of its own. @returns undefined if it fails, or the disk's broker dies */
 function onDisk<T>(

@@ -29,8 +29,6 @@ export const catalog: Feature = {
   name: "catalog",
   chance: 0.5,
   needs: ["access control"],
-  // A restored home freezes until an operator recovers it.
-  excludes: ["backups"],
   keys: [CATALOG_KEY],
   setUp: (world) => void confirmedUsers.set(world, new Map()),
   act(world, random) {

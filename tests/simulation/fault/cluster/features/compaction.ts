@@ -12,28 +12,32 @@ const READ_MS = 100_000;
 
 /** Each key has a value of its own on each set. */
 class Prices {
-  /** By `set key`: the acknowledged value with the highest offset. */
-  readonly last = new Map<string, { offset: number; body: string }>();
-  #count = 0;
+  /** The acknowledged values. Each is named `set key`. */
+  readonly #values: { name: string; id: number; offset: number; body: string }[] = [];
 
   constructor(readonly world: World) {}
 
+  /** The value with the highest offset of each name, among those that no restore has erased. */
+  get last(): Map<string, { offset: number; body: string }> {
+    const kept = this.#values.filter(({ id }) => !this.world.model.messages[id].isErased);
+    return new Map(kept.sort((a, b) => a.offset - b.offset).map((value) => [value.name, value]));
+  }
+
   async send(key: string): Promise<void> {
-    const body = `${key} costs ${++this.#count}`.padEnd(100);
+    const id = this.world.model.sent({ topic: TOPIC });
+    const body = `${key} costs ${id}`.padEnd(100);
     const sent = await this.world.the(Producers).producer.send({ topic: TOPIC, keys: key, body })
       .catch(() => undefined);
     if (sent?.status !== "SEND_OK") return;
-    const name = `${sent.brokerName} ${key}`;
-    const offset = sent.queueOffset;
-    if (offset > (this.last.get(name)?.offset ?? -1)) this.last.set(name, { offset, body });
+    const { brokerName: broker, queueId, queueOffset: offset } = sent;
+    this.world.model.acknowledged(id, { broker, queueId, offset });
+    this.#values.push({ name: `${broker} ${key}`, id, offset, body });
   }
 }
 
 export const compaction: Feature = {
   name: "compaction",
   chance: 0.2,
-  // A restored set loses acknowledged values.
-  excludes: ["backups"],
   keys: ["compactionScheduleInternal=2000", "compactionMappedFileSize=920", "compactionCqMappedFileSize=460"],
   setUp: ({ operator }) =>
     operator.define(`topic create ${TOPIC} --replace --yes --queues 1 --attribute cleanup.policy=COMPACTION`),

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A group dies with messages in hand, and returns after all log files of that time have expired. */
 import { type Feature, pick } from "../feature.ts";
-import { Producers } from "../producers.ts";
+import type { Group } from "../group.ts";
+import { dueMsOf, type Message } from "../model/message.ts";
+import { Producers, TOPIC } from "../producers.ts";
+import { requireDeliveries } from "../progress.ts";
 import { sleep } from "../runtime/process.ts";
 import { LOG_FILE_BYTES, LOG_RETENTION_HOURS } from "../servers.ts";
 import type { World } from "../world.ts";
@@ -20,16 +23,48 @@ export const daysAway: Feature = {
       world.tell(`the members of ${group.name} are killed, and stay away`);
       group.kill();
       await sleep(random.between(1, 25_000));
+      await settleOthers(world, group);
       await fillLogFiles(world);
-      world.tell("two days pass");
-      const remembers = world.model.emptiesDedupWindow();
-      world.scheduler.jumpedMs += 2 * LOG_RETENTION_HOURS * 3_600_000;
-      remembers();
+      passDays(world);
       await sleep(10_000);
       group.start();
     });
   },
 };
+
+function expiresWithLog(world: World, message: Message): boolean {
+  return !(message.topic === TOPIC && world.has("long retention"));
+}
+
+/** The expiry must not hide what another reader has lost before. */
+async function settleOthers(world: World, away: Group): Promise<void> {
+  const nowMs = world.scheduler.wallMs;
+  const isAwaited = (message: Message, reader: string) =>
+    !away.readers.includes(reader) && dueMsOf(message) <= nowMs && expiresWithLog(world, message);
+  const { model } = world;
+  if (
+    !model.readers.some((reader) => model.owed(reader).some((id) => isAwaited(model.messages[id], reader)))
+  ) return;
+  world.isHealing = true;
+  await requireDeliveries(world, isAwaited);
+  world.isHealing = false;
+}
+
+/** A message that still waits for its time has not entered its topic, and so does not expire. */
+function passDays(world: World): void {
+  const { model, scheduler } = world;
+  const dueMs = scheduler.wallMs + model.slackMs;
+  const covers = (message: Message) => dueMsOf(message) <= dueMs && expiresWithLog(world, message);
+  model.excuse({ allows: "loss", decision: "retention", covers });
+  model.erasedDeadLetters(covers);
+  model.excuse({
+    allows: "duplicate",
+    decision: "dedup window",
+    covers: (one) => one.isSentRepeatedly === true,
+  });
+  world.tell(`${2 * LOG_RETENTION_HOURS} hours pass`);
+  scheduler.jumpedMs += 2 * LOG_RETENTION_HOURS * 3_600_000;
+}
 
 /** The file that is being written never expires. */
 function fillLogFiles(world: World): Promise<unknown> {
@@ -43,22 +78,4 @@ function fillLogFiles(world: World): Promise<unknown> {
     );
   });
   return sleep(1000);
-}
-
-/** What a member logs whose master has deleted the part of the log that it needs. */
-export const LOG_HAS_EXPIRED =
-  /(there would be a gap|is left on both|\)\. To resynchronize).* move its store away/;
-
-/** The operator does as that line says. */
-export function resynchronize(world: World, name: string): void {
-  const machine = world.servers.brokers.find((one) => one.name === name)!;
-  const { process } = machine;
-  if (!world.has("days away")) return;
-  world.operator.process.post(() => {
-    if (machine.process !== process) return;
-    world.tell(`${name} was away for longer than the log is kept, and starts with an empty store`);
-    process?.kill();
-    machine.files.kill();
-    machine.files = machine.newDisk();
-  });
 }

@@ -7,6 +7,8 @@ import type { BrokerMachine } from "../servers.ts";
 import { MAX_FAULT_SECONDS, type World } from "../world.ts";
 
 const MAX_SKEW_MS = 10_000;
+/** A fault can keep a member from flushing for as long as it lasts. */
+const MAX_UNFLUSHED_MS = 2 * MAX_FAULT_SECONDS * 1000;
 
 /** The fault strikes while some messages are being stored, delivered or acknowledged. */
 function brokerFault(
@@ -26,30 +28,49 @@ function brokerFault(
   };
 }
 
+/** The generated flush mode relies on a second copy, so two members must not lose the same unflushed messages. */
+function survivesPowerCut(world: World, machine: BrokerMachine): boolean {
+  if (machine.isFlushSynchronous) return true;
+  return world.servers.membersOf(machine.set).every((other) =>
+    other === machine || world.scheduler.elapsedMs > other.lastPowerCutMs + MAX_UNFLUSHED_MS
+  );
+}
+
 export const FAULTS: Feature[] = [
   brokerFault("restarts", 0.3, (machine, world, random) => {
-    world.lasts(`${machine.name} is stopped`, random, machine.holdDown());
-    machine.stop();
+    const release = machine.holdDown();
+    const end = world.outages.begin();
+    world.tell(`${machine.name} gets SIGTERM`);
+    machine.stop(() => {
+      world.outages.lasts(`${machine.name} is stopped`, random, release);
+      end();
+    });
   }),
   brokerFault("kills", 0.3, (machine, world, random) => {
-    world.lasts(`${machine.name} is killed, and stays down`, random, machine.holdDown());
+    world.outages.lasts(`${machine.name} is killed, and stays down`, random, machine.holdDown());
     machine.process?.kill();
   }),
   brokerFault("deaths at a write", 0.2, ({ name, files }, world, random) => {
     const count = random.between(0, 30);
     files.dieAt(files.changeCount + count);
-    world.lasts(`${name} dies if it changes its disk ${count} times`, random, () => files.dieAt(Infinity));
+    world.outages.lasts(
+      `${name} dies if it changes its disk ${count} times`,
+      random,
+      () => files.dieAt(Infinity),
+    );
   }),
   {
     ...brokerFault("power cuts", 0.4, (machine, world, random) => {
-      world.lasts(`${machine.name} has no power`, random, machine.holdDown());
+      if (!survivesPowerCut(world, machine)) return;
+      world.outages.lasts(`${machine.name} has no power`, random, machine.holdDown());
       machine.cutPower(random);
     }),
+    // The user has chosen to lose the last half second.
     excludes: ["async flush"],
   },
   brokerFault("freezes", 0.25, ({ name, process }, world, random) => {
     process?.freeze();
-    world.lasts(`${name} is frozen`, random, () => process?.resume());
+    world.outages.lasts(`${name} is frozen`, random, () => process?.resume());
   }),
   brokerFault("partitions", 0.25, ({ name, ip }, world, random) => {
     const { brokers, others } = world.servers;
@@ -65,10 +86,11 @@ export const FAULTS: Feature[] = [
     const repair = world.network.partition((from, to) =>
       from === ip && isApart(to) || !isOneWay && to === ip && isApart(from)
     );
-    world.lasts(`${name} ${isOneWay ? "can't send to" : "is cut off from"} ${whom}`, random, repair);
+    world.outages.lasts(`${name} ${isOneWay ? "can't send to" : "is cut off from"} ${whom}`, random, repair);
   }),
   brokerFault("broken connections", 0.2, ({ name, process }, world, random) => {
     world.tell(`half the connections of ${name} are reset`);
+    world.outages.strike();
     for (const socket of world.network.sockets) {
       if (socket.process !== process || random.next() < 0.5) continue;
       socket.fail("ECONNRESET");
@@ -77,7 +99,7 @@ export const FAULTS: Feature[] = [
   }),
   brokerFault("slow disks", 0.15, (machine, world, random) => {
     machine.maxSyncMs = pick(random, [200, 7000]);
-    world.lasts(
+    world.outages.lasts(
       `syncs of ${machine.name} take up to ${machine.maxSyncMs} ms`,
       random,
       () => machine.maxSyncMs = 3,
@@ -88,7 +110,7 @@ export const FAULTS: Feature[] = [
     const code = operation === "write" ? pick(random, ["ENOSPC", "EIO"] as const) : "EIO";
     const { process } = machine;
     const fault = machine.files.fail({ operation, code, times: pick(random, [1, Infinity]) });
-    world.lasts(`a ${operation} of ${machine.name} can fail with ${code}`, random, () => {
+    world.outages.lasts(`a ${operation} of ${machine.name} can fail with ${code}`, random, () => {
       fault.remove();
       // After a failed write or sync, only a restart helps.
       if (code === "EIO" && operation !== "read") process?.kill();
@@ -99,7 +121,7 @@ export const FAULTS: Feature[] = [
     const { totalBytes, freeBytes } = machine.files.space("/");
     const percent = pick(random, [95, 100]);
     machine.files.capacityBytes = Math.ceil((totalBytes - freeBytes) * 100 / percent);
-    world.lasts(
+    world.outages.lasts(
       `the disk of ${machine.name} is ${percent} % full`,
       random,
       () => machine.files.capacityBytes = 2 ** 50,
@@ -109,15 +131,17 @@ export const FAULTS: Feature[] = [
     const host = world.host(name);
     world.model.skewMs = MAX_SKEW_MS;
     host.skewMs = random.between(-MAX_SKEW_MS, MAX_SKEW_MS);
-    world.lasts(`the clock of ${name} is wrong by ${host.skewMs} ms`, random, () => host.skewMs = 0);
+    world.outages.lasts(`the clock of ${name} is wrong by ${host.skewMs} ms`, random, () => host.skewMs = 0);
   }),
   {
     name: "elections",
     chance: 0.25,
     needs: ["controlled sets"],
     act(world, random) {
-      const command = `broker elect ${pick(random, world.servers.sets)} ${random.between(1, 2)}`;
-      world.operator.begin(() => world.operator.change(command));
+      const { servers, operator, outages } = world;
+      const set = pick(random, servers.sets);
+      const command = `broker elect ${set} ${random.between(1, servers.membersOf(set).length)}`;
+      operator.begin(() => operator.change(command).finally(outages.begin()));
     },
   },
   {
@@ -126,7 +150,11 @@ export const FAULTS: Feature[] = [
     act(world, random) {
       const { network } = world;
       network.maxLatencyMs = pick(random, [50, 600]);
-      world.lasts(`packets take up to ${network.maxLatencyMs} ms`, random, () => network.maxLatencyMs = 2);
+      world.outages.lasts(
+        `packets take up to ${network.maxLatencyMs} ms`,
+        random,
+        () => network.maxLatencyMs = 2,
+      );
     },
   },
   {
@@ -137,9 +165,9 @@ export const FAULTS: Feature[] = [
       const { name, process } = machine;
       if (random.next() < 0.5) {
         process?.freeze();
-        world.lasts(`${name} is frozen`, random, () => process?.resume());
+        world.outages.lasts(`${name} is frozen`, random, () => process?.resume());
       } else {
-        world.lasts(`${name} is killed, and stays down`, random, machine.holdDown());
+        world.outages.lasts(`${name} is killed, and stays down`, random, machine.holdDown());
         process?.kill();
       }
     },

@@ -81,9 +81,13 @@ export const GROUPS: Feature[] = [
     chance: 0.15,
     needs: ANY_GROUP,
     act(world, random) {
-      const { name, process } = anyMember(world, random).member;
+      const { group, member: { name, process } } = anyMember(world, random);
+      const excuse = group.beginLosingResponses();
       process?.freeze();
-      world.lasts(`${name} is frozen`, random, () => process?.resume());
+      world.lasts(`${name} is frozen`, random, () => {
+        process?.resume();
+        excuse.end();
+      });
     },
   },
 ];

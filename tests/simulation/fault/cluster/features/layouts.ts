@@ -3,10 +3,11 @@
 import type { Feature } from "../feature.ts";
 
 export const LAYOUTS: Feature[] = [
-  { name: "two sets", chance: 0.65 },
+  { name: "cluster init", chance: 0.6, includes: ["controlled sets", "access control", "catalog"] },
+  { name: "two sets", chance: 0.55 },
   { name: "three sets", chance: 0.2, needs: ["two sets"] },
-  { name: "controlled sets", chance: 0.45 },
-  { name: "slaves", chance: 0.2, excludes: ["controlled sets"] },
-  { name: "async flush", chance: 0.4, keys: ["flushDiskType=ASYNC_FLUSH"] },
+  { name: "controlled sets", chance: 0.2 },
+  { name: "slaves", chance: 0.3, excludes: ["controlled sets"] },
+  { name: "async flush", chance: 0.4, excludes: ["cluster init"], keys: ["flushDiskType=ASYNC_FLUSH"] },
   { name: "few pending messages", chance: 0.2, keys: ["maxPendingMessages=64"] },
 ];

@@ -9,6 +9,7 @@ import type { SeededRandom } from "../../../../harness/seeded_random.ts";
 import { type Feature, pick } from "../feature.ts";
 import { filesWithPassword, PASSWORD_FILE } from "../operator.ts";
 import { connectionOf, idsText, type Order, parseBody, Producers, TOPIC } from "../producers.ts";
+import { requireDeliveries } from "../progress.ts";
 import { sleep } from "../runtime/process.ts";
 import { BrokerMachine, Machine, nameServerMachine, ROOT } from "../servers.ts";
 import type { World } from "../world.ts";
@@ -19,7 +20,6 @@ const logger = getLogger(["rmq", "mirror"]);
 const TARGET = "west-namesrv";
 const CONTEXTS_FILE = "/store/contexts.json";
 const SITES = `--from east --to west --contexts ${CONTEXTS_FILE}`;
-const PROGRESS_MS = 200_000;
 const LAST_ORDERS: readonly Order[] = [
   {},
   { key: "red" },
@@ -89,7 +89,7 @@ async function moveGroups(world: World, random: SeededRandom): Promise<void> {
   const stopsFirst = random.next() < 0.5;
   world.tell(`the cutover begins, and the consumers are killed ${stopsFirst ? "before" : "after"} it`);
   if (stopsFirst) { for (const group of groups) group.kill(); }
-  for (const group of groups) await group.repeating(async () => false);
+  world.model.excuse({ allows: "repeat", decision: "cutover", covers: () => true, isOnce: true });
   await operator.insist(`mirror cutover ${SITES} --yes`);
   for (const group of groups) group.kill();
   // Dead letters stay at the source.
@@ -105,15 +105,11 @@ function inspectTarget(world: World): void {
   const { model } = world;
   const reader = "the target";
   const places = new Map<number, string>();
-  const isRecreated = world.has("recreated topics");
-  model.subscribed(reader, { topic: TOPIC, startsAtFirst: !isRecreated, isOrdered: !isRecreated });
+  model.subscribed(reader, { topic: TOPIC, startsAtFirst: true, isOrdered: true });
   const onMessages = ([{ body, storeHost, queueId, queueOffset }]: ReceivedMessage[]) => {
     const { id } = parseBody(body);
     const place = `${storeHost.ip.join(".")}/${queueId} ${queueOffset}`;
-    const first = places.get(id) ?? place;
-    if (first !== place && !model.mayBeStoredTwice(id)) {
-      model.fail("mirror", `#${id} is at ${first} and ${place}`);
-    }
+    if ((places.get(id) ?? place) !== place) model.mirroredTwice(reader, id);
     places.set(id, place);
     model.delivered(reader, id);
     model.consumed(reader, id);
@@ -152,11 +148,9 @@ export const mirror: Feature = {
     }
   },
   async audit(world, random) {
-    const { model, scheduler } = world;
     await moveGroups(world, random);
     inspectTarget(world);
-    const endMs = scheduler.elapsedMs + PROGRESS_MS;
-    while (!model.isSettled && scheduler.elapsedMs < endMs) await sleep(2000);
-    model.judge();
+    await requireDeliveries(world);
+    world.model.judge();
   },
 };

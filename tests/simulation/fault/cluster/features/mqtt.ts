@@ -5,7 +5,6 @@ import { type Feature, pick } from "../feature.ts";
 import { MQTT_PORT, MqttClient } from "../mqtt_client.ts";
 import { bodyOf, idsText, parseBody } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
-import { LOG_RETENTION_HOURS } from "../servers.ts";
 import type { World } from "../world.ts";
 
 const TOPIC = "devices";
@@ -46,7 +45,6 @@ const publishers: Feature = {
   keys: [`mqttPort=${MQTT_PORT}`],
   async setUp(world) {
     await world.operator.define(`topic create ${TOPIC} --replace --yes --queues 2`);
-    world.model.retains(TOPIC, LOG_RETENTION_HOURS * 3_600_000);
     await connectInTurn(
       world,
       "mqtt",
@@ -56,17 +54,13 @@ const publishers: Feature = {
   act(world, random) {
     const { model } = world;
     const client = clientOf(world, "mqtt", random);
-    const ids = Array.from(
-      { length: random.between(1, 8) },
-      () => model.sent({ topic: TOPIC, key: client.name }),
-    );
-    world.tell(`${idsText(ids)}: published by ${client.name}`);
     client.process!.post(() => {
       // The messages of one connection keep their order.
-      const place = { broker: "connection", queueId: client.connectionCount };
+      const key = `${client.name} in its connection ${client.connectionCount}`;
+      const ids = Array.from({ length: random.between(1, 8) }, () => model.sent({ topic: TOPIC, key }));
+      world.tell(`${idsText(ids)}: published by ${client.name}`);
       for (const id of ids) {
-        const onAnswer = (isAccepted: boolean) =>
-          isAccepted && model.acknowledged(id, { ...place, offset: id });
+        const onAnswer = (isAccepted: boolean) => isAccepted && model.acknowledged(id);
         client.publish(`${TOPIC}/${client.name}`, bodyOf(id), false, onAnswer);
       }
     });

@@ -2,13 +2,20 @@
 /** What an operator does to a running cluster. The model learns only what the commands show before they ask. */
 import type { SeededRandom } from "../../../../harness/seeded_random.ts";
 import { type Feature, pick } from "../feature.ts";
+import type { Excuse, Terms } from "../model/excuses.ts";
+import { dueMsOf, isIn, type Message } from "../model/message.ts";
+import { resetTerms, skipTerms } from "../model/previews.ts";
 import { EXISTS } from "../operator.ts";
 import type { Group } from "../group.ts";
-import type { Preview } from "../model.ts";
+import { ROUTE_REFRESH_MS } from "../outages.ts";
 import { TOPIC } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
 import type { World } from "../world.ts";
 import { ANY_GROUP } from "./groups.ts";
+
+const SHORT_RETENTION_MS = 20_000;
+
+const isOfTopic = ({ topic }: Message) => topic === TOPIC;
 
 type Task = (world: World, random: SeededRandom, group: Group) => Promise<unknown>;
 
@@ -18,37 +25,40 @@ function operation(name: string, chance: number, task: Task): Feature {
   return { name, chance, needs: ANY_GROUP, act };
 }
 
-/** Runs a command after which the group may get messages again, or lose those that `previewOf` finds in its output. */
-function move(
+/** Runs a command, with the excuses that `termsOf` finds in what it shows. */
+async function move(
   group: Group,
   command: string,
-  previewOf: (shown: string) => Preview | undefined,
+  termsOf: (shown: string, messages: () => Message[]) => Terms[],
 ): Promise<void> {
-  const { model, operator } = group.world;
-  const onQuestion = (shown: string) => {
-    const preview = previewOf(shown);
-    group.world.tell(`  shows: ${shown.replace(/ +/g, " ").replaceAll("\n", " | ")}`);
-    if (preview !== undefined) { for (const reader of group.readers) model.dropped(reader, preview); }
-  };
-  return group.repeating(async () => (await operator.change(command, onQuestion)).isDone);
-}
-
-function resetPreview(shown: string): Preview {
-  const ranges = [...shown.matchAll(/^(broker-\w) +(\d+) +(\d+) +(\d+)/gm)].map(([, broker, ...numbers]) => {
-    const [queueId, from, to] = numbers.map(Number);
-    return { broker, queueId, from, to };
+  const { world } = group;
+  const { model, operator, outages } = world;
+  const messages = () => model.messages.filter((one) => isOfTopic(one) && !one.isErased);
+  const excuses: Excuse[] = [];
+  const { isDone } = await operator.change(command, (shown) => {
+    world.tell(`  shows: ${shown.replace(/ +/g, " ").replaceAll("\n", " | ")}`);
+    for (const terms of termsOf(shown, messages)) {
+      const excuse = group.beginExcuse(terms);
+      // The operator has not agreed to lose a message that comes after the question.
+      if (terms.allows === "repeat") excuses.push(excuse);
+      else excuse.end();
+    }
   });
-  return { ranges, otherCount: Number(/(\d+) in retry topics/.exec(shown)?.[1] ?? 0) };
+  world.work(operator.process, async () => {
+    if (!isDone) await outages.untilOver();
+    for (const excuse of excuses) excuse.end();
+  });
 }
 
-function skipPreview(shown: string): Preview | undefined {
-  const [, offset, topic, broker, queueId] = /Skip message (\d+) of (\S+) (\S+)\/(\d+)/.exec(shown) ?? [];
-  if (topic === undefined) return undefined;
-  if (topic !== TOPIC) return { ranges: [], otherCount: 1 };
-  return {
-    ranges: [{ broker, queueId: Number(queueId), from: Number(offset), to: Number(offset) + 1 }],
-    otherCount: 0,
-  };
+/** While producers learn of `change`, a key can be in two queues. */
+async function changingQueues({ model }: World, change: () => Promise<unknown>): Promise<void> {
+  const excuse = model.beginExcuse({
+    allows: "overtaking",
+    decision: "changed queues",
+    covers: (earlier, later) => isOfTopic(earlier) && !isIn(earlier, later!.place),
+  });
+  await change();
+  excuse.end(ROUTE_REFRESH_MS);
 }
 
 /** Runs `change`, and after some seconds `undo`. */
@@ -68,25 +78,27 @@ export const OPERATIONS: Feature[] = [
     const timeMs = world.scheduler.wallMs - random.between(0, pick(random, [1000, 30_000]));
     const target = pick(random, ["earliest", "latest", `@${timeMs}`, `@${timeMs}`]);
     const scope = pick(random, ["", "", " --rewind-only", " --queue 1", " --broker broker-a"]);
-    return move(group, `offset reset ${group.name} ${TOPIC} --to ${target}${scope}`, resetPreview);
+    return move(group, `offset reset ${group.name} ${TOPIC} --to ${target}${scope}`, resetTerms);
   }),
   operation(
     "skips",
     0.2,
     (_, random, group) =>
-      move(group, `group skip ${group.name}${pick(random, ["", " --dead-letter"])}`, skipPreview),
+      move(group, `group skip ${group.name}${pick(random, ["", " --dead-letter"])}`, skipTerms),
   ),
-  operation(
-    "resends",
-    0.35,
-    (_, __, group) => move(group, `dlq resend ${group.name} --all`, () => undefined),
-  ),
+  operation("resends", 0.35, ({ model }, _, group) => {
+    const covers = (message: Message) => group.readers.some((reader) => model.mayBeDead(reader, message));
+    return move(
+      group,
+      `dlq resend ${group.name} --all`,
+      () => [{ allows: "repeat", decision: "resend", covers }],
+    );
+  }),
   operation("mode switches", 0.2, async ({ operator }, _, group) => {
     if (group.mode !== "pop" && group.mode !== "pull") return;
     group.kill();
     group.mode = group.mode === "pop" ? "pull" : "pop";
-    // A group that pulls knows only its offset, so it repeats what lies beyond that at any later time.
-    await group.repeating(async () => false);
+    group.beginExcuse({ allows: "repeat", decision: "mode switch", covers: isOfTopic }).end();
     group.world.tell(`the members of ${group.name} are killed, and return to ${group.mode}`);
     await operator.insist(`group mode ${group.name} ${TOPIC} ${group.mode}`);
     group.start();
@@ -98,12 +110,29 @@ export const OPERATIONS: Feature[] = [
   ),
   operation("topic permissions", 0.1, (world, random) => {
     const update = `topic update ${TOPIC} --yes --perm`;
-    return forATime(world, random, `${update} ${pick(random, ["r", "w", "none"])}`, `${update} rw`);
+    const change = `${update} ${pick(random, ["r", "w", "none"])}`;
+    return changingQueues(world, () => forATime(world, random, change, `${update} rw`));
   }),
-  operation("more queues", 0.1, ({ operator }) => operator.change(`topic update ${TOPIC} --queues 3`)),
-  operation("short retention", 0.07, async ({ operator, model }) => {
-    model.retains(TOPIC, 30_000);
-    await operator.change(`topic update ${TOPIC} --retention 30s`);
+  operation(
+    "more queues",
+    0.1,
+    (world) => changingQueues(world, () => world.operator.change(`topic update ${TOPIC} --queues 3`)),
+  ),
+  operation("short retention", 0.07, async (world, random) => {
+    const { model, scheduler } = world;
+    const update = `topic update ${TOPIC} --yes --retention`;
+    const usual = world.has("long retention") ? "365d" : "default";
+    let endMs = Infinity;
+    const excuse = model.beginExcuse({
+      allows: "loss",
+      decision: "retention",
+      covers: (one) =>
+        isOfTopic(one) &&
+        dueMsOf(one) + SHORT_RETENTION_MS - model.slackMs <= Math.min(scheduler.wallMs, endMs),
+    });
+    await forATime(world, random, `${update} ${SHORT_RETENTION_MS / 1000}s`, `${update} ${usual}`);
+    endMs = scheduler.wallMs;
+    excuse.end();
   }),
   operation("quotas", 0.15, ({ operator }, random) => {
     const limit = pick(random, ["--send-messages 3", "--send-messages none", "--consume-messages 20"]);
@@ -112,33 +141,30 @@ export const OPERATIONS: Feature[] = [
   operation("recreated groups", 0.1, async ({ operator, model }, _, group) => {
     group.kill();
     group.world.tell(`${group.name} is stopped, deleted and created again`);
-    await group.repeating(async () => {
-      await group.listDeadLetters();
-      await operator.insist(
-        `group delete ${group.name} --dlq --yes`,
-        /no group|unknown group|does not exist/,
-      );
-      await operator.insist(group.creation);
-      return true;
-    });
+    group.beginExcuse({ allows: "repeat", decision: "deleted group", covers: isOfTopic, isOnce: true }).end();
+    while (!await group.listDeadLetters()) await sleep(2000);
+    await operator.insist(`group delete ${group.name} --dlq --yes`, /no group|unknown group|does not exist/);
+    await operator.insist(group.creation);
     // Its consumers start at the first message, so they are owed all that the log still has.
-    for (const reader of group.readers) model.listedDeadLetters(reader, [], []);
+    model.listedDeadLetters(group.readers, []);
     group.start();
   }),
   operation("recreated topics", 0.1, async (world) => {
     const { operator, model, groups } = world;
-    const readers = groups.flatMap(({ readers }) => readers);
     // A pull does not say which of the two topics its offset belongs to.
     const pulling = groups.filter(({ mode }) => mode === "pull");
     for (const group of pulling) group.kill();
     world.tell(`${TOPIC} is deleted and created again, while the groups that pull are stopped`);
-    const remembers = model.emptiesDedupWindow();
+    const decision = "deleted topic";
+    const excuses = [
+      model.beginExcuse({ allows: "loss", decision, covers: isOfTopic }),
+      model.beginExcuse({ allows: "duplicate", decision, covers: (one) => one.isSentRepeatedly === true }),
+    ];
     await operator.insist(`topic delete ${TOPIC} --yes`, /no topic|unknown topic|does not exist/);
-    for (const reader of readers) model.droppedAll(reader);
-    await operator.insist(
-      operator.definitions.find((command) => command.startsWith(`topic create ${TOPIC}`))!,
-    );
-    remembers();
+    for (const excuse of excuses) excuse.end();
+    for (const message of model.messages.filter(isOfTopic)) message.isErased = true;
+    const creation = operator.definitions.find((command) => command.startsWith(`topic create ${TOPIC}`))!;
+    await changingQueues(world, () => operator.insist(creation));
     for (const group of pulling) group.start();
   }),
   operation("added set", 0.12, async (world) => {
@@ -148,8 +174,10 @@ export const OPERATIONS: Feature[] = [
     world.tell(`${set} is added`);
     // Groups come first, so that no consumer creates them with the default settings.
     const topicsLast = Object.groupBy(operator.definitions, (command) => String(command.startsWith("topic")));
-    for (const command of [...topicsLast.false ?? [], ...topicsLast.true ?? []]) {
-      await operator.insist(`${command} --broker ${set}`, EXISTS);
-    }
+    await changingQueues(world, async () => {
+      for (const command of [...topicsLast.false ?? [], ...topicsLast.true ?? []]) {
+        await operator.insist(`${command} --broker ${set}`, EXISTS);
+      }
+    });
   }),
 ];

@@ -58,14 +58,16 @@ async function sendAll(world: World, client: RemotingClient, random: SeededRando
     if (random.next() < 0.5) await sleep(random.between(1, maxPauseMs));
   }
   await Promise.all(answers);
-  model.pipelined(ids);
+  const stored = ids.map((id) => model.messages[id]).filter(({ place, isErased }) => place && !isErased);
+  const at = stored.findIndex(({ place }, index) =>
+    index > 0 && place!.offset <= stored[index - 1].place!.offset
+  );
+  if (at > 0) model.fail("pipeline", `#${stored[at].id} is stored before #${stored[at - 1].id}`);
 }
 
 export const pipelines: Feature = {
   name: "pipelines",
   chance: 0.2,
-  // A new topic of the same name begins at offset 0 again.
-  excludes: ["recreated topics"],
   act(world, random) {
     world.tell(`a connection sends ${SEND_COUNT} messages without waiting for answers`);
     world.work(world.spawn("pipeline", () => {}), async () => {

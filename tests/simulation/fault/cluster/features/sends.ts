@@ -4,7 +4,6 @@ import type { SeededRandom } from "../../../../harness/seeded_random.ts";
 import { type Feature, pick } from "../feature.ts";
 import { bodyOf, idsText, type Order, Producers, TOPIC } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
-import { LOG_RETENTION_HOURS } from "../servers.ts";
 import type { World } from "../world.ts";
 
 const HOUR_MS = 3_600_000;
@@ -26,11 +25,9 @@ const topic: Feature = {
   chance: 1,
   weight: 4,
   async setUp(world) {
-    const hours = world.has("long retention") ? 365 * 24 : LOG_RETENTION_HOURS;
-    const retention = world.has("long retention") ? ` --retention ${hours}h` : "";
+    const retention = world.has("long retention") ? " --retention 365d" : "";
     const dedup = world.has("dedup") ? " --dedup-window 10m" : "";
     await world.operator.define(`topic create ${TOPIC} --replace --yes --queues 2${retention}${dedup}`);
-    world.model.retains(TOPIC, hours * HOUR_MS);
   },
   act: sending("plain messages", 6, () => ({})),
 };
@@ -41,9 +38,7 @@ const dedup: Feature = {
   chance: 0.25,
   act(world, random) {
     const producers = world.the(Producers);
-    // A mirror's target keeps what a restored source forgets.
-    const mayBeStoredTwice = world.has("backups") && world.has("mirror");
-    const id = world.model.sent({ topic: TOPIC, isSentRepeatedly: true, mayBeStoredTwice });
+    const id = world.model.sent({ topic: TOPIC, isSentRepeatedly: true });
     const order = { brokerName: pick(random, world.servers.sets) };
     const attempt = () => producers.attempt(id, order, { DEDUP_KEY: `d${id}` });
     world.tell(`#${id}: a message that is sent repeatedly to ${order.brokerName}`);
@@ -61,7 +56,7 @@ const transactions: Feature = {
   keys: ["transactionTimeOut=2000", "transactionCheckInterval=3000", "transactionCheckMax=1000"],
   act(world, random) {
     const producers = world.the(Producers);
-    const id = world.model.sent({ topic: TOPIC, isTransactional: true, mayBeStoredTwice: true });
+    const id = world.model.sent({ topic: TOPIC, isTransactional: true });
     const decision = pick(random, ["COMMIT", "COMMIT", "ROLLBACK"] as const);
     const isTold = random.next() < 0.6;
     world.tell(

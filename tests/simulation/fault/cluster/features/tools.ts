@@ -3,6 +3,7 @@
 import { Cluster } from "../../../../../src/admin/cluster.ts";
 import { clusterHealth } from "../../../../../src/admin/checks/cluster_checks.ts";
 import type { Feature } from "../feature.ts";
+import type { Rule } from "../model/model.ts";
 import { connectionOf, Producers, TOPIC } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
 import { ROOT } from "../servers.ts";
@@ -17,7 +18,7 @@ const MOVE_MS = 45_000;
 /** @param objection says what is wrong, or returns undefined */
 async function requireSoon(
   world: World,
-  rule: string,
+  rule: Rule,
   objection: () => Promise<string | undefined>,
 ): Promise<void> {
   const endMs = world.scheduler.elapsedMs + AGREEMENT_MS;
@@ -76,14 +77,13 @@ export const TOOLS: Feature[] = [{
   name: "tools",
   chance: 0.5,
   needs: ANY_GROUP,
-  excludes: ["short retention"],
   async audit(world, random) {
     const { groups, model } = world;
     // A duplicate or an expired retry of the former mode may still be on its way to the group.
     if (world.has("mode switches")) await sleep(MOVE_MS);
     await requireLags(world);
     // A loss to the retention stays a problem for a day.
-    if (!world.has("days away")) await requireHealth(world);
+    if (!world.has("days away") && !world.has("short retention")) await requireHealth(world);
 
     world.tell("all consumers are killed");
     for (const group of groups) group.kill();

@@ -16,7 +16,7 @@ import { running } from "./process.ts";
 const SOURCE = new URL("../../../../../src/", import.meta.url);
 /** The code that simulated processes may load on first use. */
 const LOADS_LATE =
-  /^(access|admin|base|broker|mirror|mqtt|store|cli\/(run|server\/mqtt|admin\/(?!deployment|probe)))/;
+  /^(access|admin|base|broker|mirror|mqtt|store|cli\/(run|server\/mqtt|admin\/(?!cluster\/|probe)))/;
 
 export async function prepareProduct(): Promise<void> {
   await loadLateModules();
