@@ -74,8 +74,8 @@ export class ConsumerOffsets {
   /** Keeps the cursors of popping groups in step. */
   moves: OffsetMoves | undefined;
   readonly #file: OffsetsFile;
-  /** Read if `#file` does not exist yet. */
-  readonly #fallbackFile: OffsetsFile | undefined;
+  /** The file for the other value of `lightQueues`. */
+  readonly #otherFile: OffsetsFile;
   readonly #hasLightQueues: boolean;
   readonly #clock: Clock;
   #committed = OffsetTable.indexed();
@@ -102,7 +102,11 @@ export class ConsumerOffsets {
     };
     this.#hasLightQueues = options.lightQueues ?? false;
     this.#file = new OffsetsFile(options, this.#hasLightQueues ? LIGHT_OFFSETS_NAME : OFFSETS_NAME, content);
-    this.#fallbackFile = this.#hasLightQueues ? new OffsetsFile(options, OFFSETS_NAME, content) : undefined;
+    this.#otherFile = new OffsetsFile(
+      options,
+      this.#hasLightQueues ? OFFSETS_NAME : LIGHT_OFFSETS_NAME,
+      content,
+    );
     this.#clock = options.clock;
     this.#dataVersion = DataVersion.initial(options.clock.nowMs());
     this.#slaveCommits = options.ownFile && new SlaveCommits(options.ownFile);
@@ -567,7 +571,7 @@ export class ConsumerOffsets {
   }
 
   #load(): void {
-    const stored = this.#file.load() ?? this.#fallbackFile?.load();
+    const stored = this.#file.loadNewer(this.#otherFile);
     if (stored !== undefined) {
       this.#committed = stored.table;
       this.#dataVersion = stored.dataVersion;

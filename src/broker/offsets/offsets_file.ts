@@ -36,6 +36,7 @@ export interface OffsetsContent {
 }
 
 export class OffsetsFile {
+  readonly #files: TablePlace["files"];
   readonly #clock: Clock;
   readonly #path: string;
   readonly #file: JsonFile;
@@ -49,8 +50,11 @@ export class OffsetsFile {
   /** When the journal's first entry was written. */
   #journalSinceMs: number | undefined;
   #compactTookMs = 0;
+  /** Set aside once this table is written, so that no later start has to choose between the two. */
+  #superseded: OffsetsFile | undefined;
 
   constructor({ files, clock, directory }: TablePlace, name: string, content: OffsetsContent) {
+    this.#files = files;
     this.#clock = clock;
     this.#path = join(directory, `${name}.json`);
     this.#file = new JsonFile(files, clock, this.#path);
@@ -58,8 +62,37 @@ export class OffsetsFile {
     this.#content = content;
   }
 
+  /** Loads this table or `other`, whichever a broker has used last. @throws ConfigFileError */
+  loadNewer(other: OffsetsFile): StoredOffsets | undefined {
+    const [own, others] = [this.#load(), other.#load()];
+    if (others === undefined) return own;
+    this.#superseded = other;
+    this.#mustWriteAll = true;
+    // Copying a store changes the times of its files, so they decide only between equal versions.
+    const leadMs = own &&
+      (own.dataVersion.timestampMs - others.dataVersion.timestampMs ||
+        this.#modifiedMs() - other.#modifiedMs());
+    if (leadMs !== undefined && leadMs >= 0) return own;
+    logger.info("enableLmq has changed: moving the offsets of {from} to {to}", {
+      from: other.#path,
+      to: this.#path,
+    });
+    return others;
+  }
+
+  #modifiedMs(): number {
+    return this.#files.stat(this.#path)?.modifiedMs ?? 0;
+  }
+
+  #setAside(): void {
+    this.#files.remove(`${this.#path}.bak`);
+    if (this.#files.stat(this.#path) !== undefined) this.#files.rename(this.#path, `${this.#path}.old`);
+    this.#files.syncDirectory(dirname(this.#path));
+    this.#forgetJournal();
+  }
+
   /** The stored table with its journal replayed, if any. @throws ConfigFileError */
-  load(): StoredOffsets | undefined {
+  #load(): StoredOffsets | undefined {
     const stored = this.#file.load((object) => storedOffsets(object, OffsetTable.indexed()));
     if (this.#journal.isEmpty) return stored;
     this.#mustWriteAll = true;
@@ -71,7 +104,7 @@ export class OffsetsFile {
   }
 
   /**
-   * Call after `load`, before serving. A killed broker's last entries may not be durable; if a power cut
+   * Call after `loadNewer`, before serving. A killed broker's last entries may not be durable; if a power cut
    * took them later, a rewind that consumers have already followed would be undone.
    */
   compactAfterCrash(): void {
@@ -168,6 +201,8 @@ export class OffsetsFile {
   #forgetJournal(): void {
     this.#journalSinceMs = undefined;
     this.#journal.forget(this.#journal.startNext());
+    if (this.#superseded !== undefined) this.#superseded.#setAside();
+    this.#superseded = undefined;
   }
 
   #takeChanged(): Iterable<RowKey> {

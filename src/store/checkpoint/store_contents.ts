@@ -52,10 +52,6 @@ export const IMPORT_MARK = join(IMPORT_DIRECTORY, "databases");
 const LEFT_ALONE: Content = [
   ...REFUSED_FROM_APACHE.map(([path, what]) => [path, `left by Apache and ignored: ${what}`] as const),
   ["config/tieredStoreMetadata.json", "messages that only the tiered store has are not found"],
-  [
-    "config/lmqConsumerOffset.json",
-    "consumer offsets are read from this file if enableLmq is set, and otherwise from consumerOffset.json",
-  ],
 ];
 
 /** @throws StoreCorruptError for the first unsupported feature; changes nothing */

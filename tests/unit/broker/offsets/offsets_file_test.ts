@@ -258,6 +258,32 @@ describe("a large table of consumer offsets", () => {
     assert.equal(offsets.query("%LMQ%g", "%LMQ%t", 0), 2);
   });
 
+  test("keeps the offsets whenever light queues are turned on or off", async () => {
+    for (const [turn, lightQueues] of [true, false, true, true, false].entries()) {
+      offsets.commit("g0", "t0", 0, 200 + turn);
+      await offsets.flush();
+      files = files.kill();
+      open({ lightQueues });
+      assert.equal(offsets.query("g0", "t0", 0), 200 + turn);
+    }
+  });
+
+  test("takes the newer of the two tables that Apache has left, whatever the order of their files", () => {
+    const write = (name: string, timestamp: number) => {
+      const table = { dataVersion: { counter: 1, timestamp }, offsetTable: { "t@g": { 0: timestamp } } };
+      files.replace(`/store/config/${name}.json`, new TextEncoder().encode(JSON.stringify(table)));
+    };
+    const names = ["consumerOffset", "lmqConsumerOffset"];
+    for (const lightQueues of [true, false]) {
+      for (const [newer, older] of [names, names.toReversed()]) {
+        write(newer, 2000);
+        write(older, 1000);
+        open({ lightQueues });
+        assert.equal(offsets.query("g", "t", 0), 2000);
+      }
+    }
+  });
+
   test("finds the groups of a topic after any additions and removals", () => {
     const random = new SeededRandom(1);
     for (let step = 0; step < 1000; step++) {

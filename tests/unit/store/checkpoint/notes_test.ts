@@ -184,7 +184,7 @@ test("an import opens a store that a broker would refuse, and is told of data th
   const lines = await logged(() => take(files, { isImporting: true }));
   assert.deepEqual(
     lines.map((line) => line.split(":")[0]),
-    ["config/metadata", "rocksdbstore/1.sst", "rocksdbstore/2.log", "config/lmqConsumerOffset.json"].map((
+    ["config/metadata", "rocksdbstore/1.sst", "rocksdbstore/2.log"].map((
       path,
     ) => `/store/${path}`),
   );
