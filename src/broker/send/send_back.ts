@@ -7,7 +7,7 @@ import { getLogger } from "@logtape/logtape";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { isWritable, Perm, type TopicConfig, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
-import { type SendBackRequest, sendBackRequest } from "../../protocol/headers/send.ts";
+import { NO_SENT_BACK_MESSAGE, type SendBackRequest, sendBackRequest } from "../../protocol/headers/send.ts";
 import { parentOrSelf } from "../../protocol/lite.ts";
 import { wasDeleted } from "../../protocol/message/copies.ts";
 import { isIdOf, offsetMessageId } from "../../protocol/message/message_id.ts";
@@ -110,7 +110,7 @@ function storeCopy(
     );
   }
   if (message === undefined || isOther(message, back)) {
-    throw new ResponseError(ResponseCode.SYSTEM_ERROR, `look message by offset failed, ${back.offset}`);
+    throw new ResponseError(ResponseCode.SYSTEM_ERROR, `${NO_SENT_BACK_MESSAGE}, ${back.offset}`);
   }
   if ((message.sysFlag & SysFlag.INNER_BATCH) !== 0) {
     // On this error the client resends the one failed message itself.

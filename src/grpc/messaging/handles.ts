@@ -141,6 +141,10 @@ function liteTopicIn(words: Words): string {
   return word.slice(1);
 }
 
+export function isInvalidHandle(error: unknown): boolean {
+  return error instanceof StatusError && error.code === Code.INVALID_RECEIPT_HANDLE;
+}
+
 export function invalidHandle(problem: string): StatusError {
   return new StatusError(Code.INVALID_RECEIPT_HANDLE, `the receipt handle ${problem}`);
 }

@@ -3,6 +3,7 @@
 import { broadcasts } from "../../protocol/broadcast.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import type { LeaseExtras } from "../../protocol/headers/pop.ts";
+import { NO_SENT_BACK_MESSAGE } from "../../protocol/headers/send.ts";
 import { litePlaceOf, parentOrSelf } from "../../protocol/lite.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
@@ -143,23 +144,27 @@ export async function deadLetter(
   const queues = queuesOf(broker, lease);
   const target = targetOf(call, lease);
   // The offset comes from the client, who must not copy a message of another topic.
-  const record = await queues.messageAt(lease.receipt.physicalOffset);
-  if (record === undefined || !isAt(record, target.topic, lease.receipt)) {
-    throw invalidHandle("does not match a stored message");
-  }
+  const { physicalOffset, queueId, queueOffset, liteTopic } = lease.receipt;
+  const record = physicalOffset < 0 ? undefined : await queues.messageAt(physicalOffset);
+  // The broker finds a message of a compacted topic by its place, also after it has left the log.
+  const isByPlace = record === undefined && target.topic === lease.topic && liteTopic === undefined;
+  const mismatch = () => invalidHandle("does not match a stored message");
+  if (!isByPlace && (record === undefined || !isAt(record, target.topic, lease.receipt))) throw mismatch();
   await perform(call, queues.sendBack, {
-    offset: lease.receipt.physicalOffset,
+    offset: isByPlace ? -1 : physicalOffset,
     group: lease.group,
     delayLevel: -1,
     originMsgId: messageId,
     originTopic: lease.topic,
     unitMode: false,
     maxReconsumeTimes: 0,
-    queueId: undefined,
-    queueOffset: undefined,
+    queueId: isByPlace ? queueId : undefined,
+    queueOffset: isByPlace ? queueOffset : undefined,
     cause: broadcasts(broker.groups.get(lease.group))
       ? `the member ${target.receiver} has failed`
       : undefined,
+  }).catch((error) => {
+    throw error instanceof ResponseError && error.message.includes(NO_SENT_BACK_MESSAGE) ? mismatch() : error;
   });
   await perform(call, queues.ack, target);
 }

@@ -10,7 +10,7 @@ import {
 import { decode } from "../wire/codec.ts";
 import { authorize, clientKeyOf, consumerNeeds } from "./caller.ts";
 import type { Context } from "./context.ts";
-import { parseHandle } from "./handles.ts";
+import { isInvalidHandle, parseHandle } from "./handles.ts";
 import {
   asHandleError,
   changeLease,
@@ -50,7 +50,7 @@ export async function changeInvisibleDuration(
     handle = await changeLease(
       broker,
       call,
-      await takeLease(context, call, request),
+      requireLive(broker, await takeLease(context, call, request)),
       invisibleMs,
       { suspend: request.suspend },
     );
@@ -73,10 +73,13 @@ export async function forwardToDeadLetterQueue(
   const lease = await takeLease(context, call, request);
   const { broker } = context;
   try {
-    // Clients repeat this call until it succeeds, and a FIFO consumer takes no later message meanwhile.
+    requireLive(broker, lease);
     if (!await isFinished(broker, call, lease)) await deadLetter(broker, call, lease, request.messageId);
   } catch (error) {
-    throw asHandleError(error);
+    // A FIFO consumer repeats this call until it succeeds, and takes no later message meanwhile. Its lease is not
+    // renewed any more, so an unfinished message is delivered again.
+    const failure = asHandleError(error);
+    if (!isInvalidHandle(failure) || !broker.groups.get(lease.group)?.consumeMessageOrderly) throw failure;
   }
   traceFailure(context, call, request);
   respond(call, OK);
@@ -100,8 +103,9 @@ async function takeLease(
   const topic = validTopic(nameOf(request.topic));
   const group = validGroup(nameOf(request.group));
   authorize(broker, call, { typeName: request.$typeName }, () => consumerNeeds(topic, group));
-  return requireLive(
-    broker,
-    parseLease(topic, group, await renewals.take(clientKeyOf(call), topic, group, request.receiptHandle)),
+  return parseLease(
+    topic,
+    group,
+    await renewals.take(clientKeyOf(call), topic, group, request.receiptHandle),
   );
 }

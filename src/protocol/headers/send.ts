@@ -166,4 +166,8 @@ export const sendBackRequest = header({
   queueId: optional(int),
   queueOffset: optional(long),
 });
+
+/** Begins the remark if the broker does not have the message. Apache has no response code for that. */
+export const NO_SENT_BACK_MESSAGE = "look message by offset failed";
+
 export type SendBackRequest = HeaderOf<typeof sendBackRequest>;

@@ -2,6 +2,7 @@
 /** A client is told whether its ack counts. */
 import assert from "node:assert/strict";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { openProxy } from "../proxy/open_proxy.ts";
 import { bodyOf, leaseOf } from "./client.ts";
 import { createGroup, createTopic, grpcTest } from "./world.ts";
 
@@ -26,6 +27,37 @@ grpcTest(
     assert.equal(await client.ack("g", current), "OK");
   },
 );
+
+grpcTest(
+  "a FIFO consumer may go on if it gives up a message after its lease",
+  ANY_DURATION,
+  async ({ admin, client }) => {
+    await createTopic(admin, "t", "FIFO");
+    await createGroup(admin, "g", { consumeMessageOrderly: true });
+    await client.send("t", "a", { messageGroup: "k" });
+    const [late] = await client.next("t", "g", briefly);
+    const [current] = await client.next("t", "g");
+    assert.equal(await client.code("forwardMessageToDeadLetterQueue", leaseOf("g", late)), "OK");
+    assert.equal(await client.code("queryRoute", { topic: { name: "%DLQ%g" } }), "TOPIC_NOT_FOUND");
+    assert.equal(await client.code("forwardMessageToDeadLetterQueue", leaseOf("g", current)), "OK");
+    assert.deepEqual((await client.next("%DLQ%g", "reader")).map(bodyOf), ["a"]);
+  },
+);
+
+grpcTest("a compacted message that has left the log becomes a dead letter", [], async (world) => {
+  await createTopic(world.admin, "t", "FIFO", 1, { "+cleanup.policy": "COMPACTION" });
+  await createGroup(world.admin, "g", { consumeMessageOrderly: true });
+  for (const client of [world.client, (await openProxy(world)).connect()]) {
+    // The message has left before its delivery, or since.
+    for (const logOffset of ["-1", "999999999"]) {
+      await client.send("t", logOffset, { messageGroup: "k", keys: ["k"] });
+      const lease = leaseOf("g", (await client.next("t", "g"))[0]);
+      const receiptHandle = lease.receiptHandle.replace(/\d+$/, logOffset);
+      assert.equal(await client.code("forwardMessageToDeadLetterQueue", { ...lease, receiptHandle }), "OK");
+      assert.deepEqual((await world.client.next("%DLQ%g", "reader")).map(bodyOf), [logOffset]);
+    }
+  }
+});
 
 grpcTest("a failing FIFO message becomes a dead letter alone", ANY_DURATION, async ({ admin, client }) => {
   await createTopic(admin, "t", "FIFO", 1);
