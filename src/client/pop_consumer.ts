@@ -25,7 +25,7 @@ import { FAILOVER_TIMEOUT_MS } from "./reconnect_backoff.ts";
 import { batchesOf, runListener } from "./run_listener.ts";
 import { Lease } from "./simple/lease.ts";
 import { Membership } from "./simple/membership.ts";
-import { POLL_MS, PollLoops } from "./simple/poll_loops.ts";
+import { newPollLoops, POLL_MS } from "./simple/poll_loops.ts";
 import type { Source } from "./simple/source.ts";
 
 export interface PopConsumerOptions {
@@ -70,7 +70,7 @@ export class PopConsumer extends EventSource {
     Pick<PopConsumerOptions, "invisibleMs" | "batchCount" | "retryDelaysMs" | "onMessages">
   >;
   readonly #membership: Membership;
-  readonly #loops = new PollLoops((source) => this.#poll(source), this.report);
+  readonly #loops = newPollLoops((source) => this.#poll(source), this.report);
   /** Handler calls in progress. */
   readonly #handling = new Set<Promise<void>>();
   #isStopped = false;

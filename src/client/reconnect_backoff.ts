@@ -30,10 +30,15 @@ export function isUnavailable(error: unknown): boolean {
     (error instanceof ResponseError && UNAVAILABLE_CODES.has(error.code));
 }
 
-/** Pauses after a failure, longer each time and at random, so that clients don't return in step. Ends on abort. */
-export function backOff(failures: number, signal?: AbortSignal): Promise<void> {
+/** Longer after each failure and random, so that clients don't return in step. */
+export function retryPauseMs(failures: number): number {
   const maxMs = backoffMs(BACKOFF, failures);
-  return pause(maxMs / 2 + Math.random() * maxMs / 2, signal);
+  return maxMs / 2 + Math.random() * maxMs / 2;
+}
+
+/** Pauses after a failure. Ends on abort. */
+export function backOff(failures: number, signal?: AbortSignal): Promise<void> {
+  return pause(retryPauseMs(failures), signal);
 }
 
 /** Keeps the program alive, and ends early on abort. */

@@ -6,6 +6,7 @@ import { inParallel } from "../base/loop/in_parallel.ts";
 import { queryConsumeQueueRequest } from "../protocol/headers/admin_broker.ts";
 import { viewMessageRequest } from "../protocol/headers/query.ts";
 import { RequestCode } from "../protocol/request_code.ts";
+import { ResponseCode } from "../protocol/response_code.ts";
 import { isDenial } from "../requests/answer.ts";
 import { ask, askJson } from "../requests/ask.ts";
 import { pullRecords } from "../requests/messages.ts";
@@ -25,11 +26,14 @@ interface Entries {
  */
 export const readUnlisted: typeof pullRecords = async (master, from) => {
   const { topic, queueId, offset, maxCount, suspendMs } = from;
-  const [min, max] = await Promise.all([minOffset, maxOffset].map((end) => end(master, topic, queueId)));
+  const [min, max] = await Promise.all(
+    [minOffset, maxOffset].map((end) => end(master, topic, queueId)),
+  );
   const range = { minOffset: min, maxOffset: max };
+  const nothing = { code: ResponseCode.PULL_NOT_FOUND, records: null, nextOffset: offset, ...range };
   if (offset < min || offset >= max) {
     if (suspendMs) await setTimeout(POLL_MS);
-    return { records: null, nextOffset: offset, ...range };
+    return nothing;
   }
   const count = Math.min(maxCount, MAX_COUNT);
   const fields = queryConsumeQueueRequest.encode({ topic, queueId, index: offset, count, consumerGroup: "" });
@@ -41,7 +45,8 @@ export const readUnlisted: typeof pullRecords = async (master, from) => {
     return (await ask(master, RequestCode.VIEW_MESSAGE_BY_ID, viewMessageRequest.encode(viewed))).body!;
   });
   const nextOffset = offset + records.length;
-  return { records: records.length === 0 ? null : Buffer.concat(records), nextOffset, ...range };
+  if (records.length === 0) return nothing;
+  return { code: ResponseCode.SUCCESS, records: Buffer.concat(records), nextOffset, ...range };
 };
 
 /**

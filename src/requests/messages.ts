@@ -13,10 +13,12 @@ import { messagesOf, type ReceivedMessage } from "./received_message.ts";
 import { isWanted, subscriptionOf } from "./subscription.ts";
 import { type AdminPeer, answerTo, askFor } from "./ask.ts";
 
-/** Added to the suspend time of a long poll to get its timeout. */
-const AFTER_SUSPEND_MS = 5000;
+/** Added to the suspend time of a long poll to get its timeout. Apache ends polls up to 5 s late. */
+const AFTER_SUSPEND_MS = 10_000;
 
 export interface Pulled {
+  /** SUCCESS, or one of the `PULL_…` codes. */
+  readonly code: number;
   readonly messages: ReceivedMessage[];
   readonly nextOffset: number;
   readonly minOffset: number;
@@ -24,6 +26,8 @@ export interface Pulled {
 }
 
 export interface PullFrom {
+  /** By default the group of tools, which every broker has. */
+  readonly group?: string;
   readonly topic: string;
   readonly queueId: number;
   readonly offset: number;
@@ -57,7 +61,7 @@ export async function pullRecords(
 ): Promise<Omit<Pulled, "messages"> & { readonly records: Uint8Array | null }> {
   const { suspendMs = 0 } = from;
   const fields = pullRequest.encode({
-    consumerGroup: TOOLS_GROUP,
+    consumerGroup: from.group ?? TOOLS_GROUP,
     topic: from.topic,
     queueId: from.queueId,
     queueOffset: from.offset,
@@ -79,7 +83,7 @@ export async function pullRecords(
     case ResponseCode.PULL_OFFSET_MOVED: {
       const { nextBeginOffset, minOffset, maxOffset } = pullResponse.decode(answer.fields);
       const records = answer.code === ResponseCode.SUCCESS ? answer.body : null;
-      return { records, nextOffset: nextBeginOffset, minOffset, maxOffset };
+      return { code: answer.code, records, nextOffset: nextBeginOffset, minOffset, maxOffset };
     }
     default:
       throw refusal(answer);

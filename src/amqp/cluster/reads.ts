@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The requests by which feeds read queues and learn about groups. */
+/** The requests by which feeds learn about groups and commits. */
 import { type AdminPeer, ask, askFor } from "../../requests/ask.ts";
-import { refusal } from "../../requests/answer.ts";
-import { expandBatches } from "../../requests/inner_batch.ts";
-import { messagesOf, type ReceivedMessage } from "../../requests/received_message.ts";
+import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { decodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
 import { decodeIndexes, encodeJmsCommit } from "../../protocol/bodies/jms_commit.ts";
-import { TAG_EXPRESSION } from "../../protocol/bodies/subscription_data.ts";
 import { decodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { groupRequest } from "../../protocol/headers/admin_group.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
@@ -16,56 +13,8 @@ import {
   popStateResponse,
   queryOffsetRequest,
 } from "../../protocol/headers/offset.ts";
-import { pullRequest, pullResponse } from "../../protocol/headers/pull.ts";
-import { PullSysFlag } from "../../protocol/message/sys_flag.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
-
-/** Every broker has this group. Nothing is committed for it. */
-const READER_GROUP = "TOOLS_CONSUMER";
-const PULL_CODES: readonly number[] = [
-  ResponseCode.SUCCESS,
-  ResponseCode.PULL_NOT_FOUND,
-  ResponseCode.PULL_RETRY_IMMEDIATELY,
-  ResponseCode.PULL_OFFSET_MOVED,
-];
-
-export interface Pull {
-  readonly topic: string;
-  readonly queueId: number;
-  readonly offset: number;
-  readonly maxCount: number;
-  readonly waitMs: number;
-  readonly tag?: string | undefined;
-}
-
-export async function pull(
-  { peer, timeoutMs }: AdminPeer,
-  { topic, queueId, offset, maxCount, waitMs, tag }: Pull,
-): Promise<{ messages: ReceivedMessage[]; nextOffset: number; isAtEnd: boolean }> {
-  const fields = pullRequest.encode({
-    consumerGroup: READER_GROUP,
-    topic,
-    queueId,
-    queueOffset: offset,
-    maxMsgNums: maxCount,
-    sysFlag: PullSysFlag.SUBSCRIPTION | (waitMs > 0 ? PullSysFlag.SUSPEND : 0),
-    commitOffset: 0,
-    suspendTimeoutMillis: waitMs,
-    subscription: tag ?? "*",
-    subVersion: 0,
-    expressionType: TAG_EXPRESSION,
-  });
-  const response = await peer.request({ code: RequestCode.PULL_MESSAGE, fields }, waitMs + timeoutMs);
-  if (!PULL_CODES.includes(response.code)) throw refusal(response);
-  const messages = response.body === null ? [] : expandBatches(messagesOf(response.body), offset);
-  return {
-    // Brokers compare only the hashes of tags.
-    messages: tag === undefined ? messages : messages.filter(({ tags }) => tags === tag),
-    nextOffset: pullResponse.decode(response.fields).nextBeginOffset,
-    isAtEnd: response.code === ResponseCode.PULL_NOT_FOUND,
-  };
-}
 
 /**
  * The indexes of the messages that the group has consumed in a commit; none if the broker fails to tell.

@@ -2,11 +2,13 @@
 /** The feed of a queue browser: the messages that no consumer has, without taking them. */
 import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
+import { ResponseCode } from "../../protocol/response_code.ts";
+import { pull } from "../../requests/messages.ts";
 import { maxOffset } from "../../requests/offsets.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { popRetryTopicV1, popRetryTopicV2 } from "../../protocol/message/retry_topic.ts";
 import type { Master } from "../channel.ts";
-import { committedOffset, findConsumed, pull } from "../cluster/reads.ts";
+import { committedOffset, findConsumed } from "../cluster/reads.ts";
 import type { Context } from "../context.ts";
 import type { Filter } from "../selector/selector.ts";
 import { Feed } from "./feed.ts";
@@ -92,11 +94,14 @@ export class BrowseFeed extends Feed {
     if (range === undefined || this.isClosed) return undefined;
     try {
       const peer = this.context.cluster.peer(range.master.address);
-      const { messages, nextOffset, isAtEnd } = await pull(peer, {
-        ...range,
+      const { topic, queueId, offset } = range;
+      const { code, messages, nextOffset } = await pull(peer, {
+        topic,
+        queueId,
+        offset,
         maxCount: BATCH_COUNT,
-        waitMs: 0,
       });
+      const isAtEnd = code === ResponseCode.PULL_NOT_FOUND;
       // A congested connection gets no messages, and must ask again.
       if (nextOffset === range.offset && !isAtEnd) await sleep(this.context.clock, RETRY_MS);
       range.offset = isAtEnd || nextOffset < range.offset ? range.endOffset : nextOffset;

@@ -21,7 +21,7 @@ import { type Context, memberIdOf } from "../context.ts";
 import type { Filter } from "../selector/selector.ts";
 import { type Consumer, DEFAULT_RETRY_POLICY, Feed, ignore, type UnsettledMessage } from "./feed.ts";
 import { Polls, type PollTarget } from "./polls.ts";
-import { type Lease, Leases } from "./leases.ts";
+import { GroupSource, type Lease } from "./group_source.ts";
 
 /** Short, because deleting a subscription waits for its polls: a woken poll would create the group again. */
 const POLL_MS = 2000;
@@ -50,7 +50,7 @@ export interface GroupFeedOptions {
 export class GroupFeed extends Feed {
   readonly options: GroupFeedOptions;
   readonly #polls: Polls;
-  readonly #leases: Leases;
+  readonly #sources = new WeakMap<PollTarget, GroupSource>();
   readonly #leaseOf = new WeakMap<UnsettledMessage, Lease>();
   /** The offset after the last popped message, by master, topic and queue. */
   readonly #positions = new Map<string, number>();
@@ -65,7 +65,6 @@ export class GroupFeed extends Feed {
     super(context, options.durable?.filter);
     this.options = options;
     const { topic, group } = options;
-    this.#leases = new Leases(context, topic, group);
     this.#polls = new Polls({
       context,
       topic,
@@ -119,8 +118,8 @@ export class GroupFeed extends Feed {
       const { holder, message: { queueId, queueOffset: offset } } = held;
       if (holder === undefined || !offsets.has(offset) || !this.isHolding(held)) continue;
       const lease = this.#leaseOf.get(held)!;
-      const topic = this.#leases.holdingTopic(lease);
-      const place = placeKeyOf({ broker: lease.target.master.name, topic, queueId, offset });
+      const topic = lease.holdingTopic;
+      const place = placeKeyOf({ broker: lease.source.target.master.name, topic, queueId, offset });
       if (wanted.has(place)) holders.push([place, holder]);
     }
     return holders;
@@ -132,13 +131,13 @@ export class GroupFeed extends Feed {
   }
 
   override isHolding(held: UnsettledMessage): boolean {
-    return this.#leaseOf.get(held)!.expiryMs > this.context.clock.monotonicMs();
+    return this.#leaseOf.get(held)!.endMs > this.context.clock.monotonicMs();
   }
 
   override receiptOf(held: UnsettledMessage): JmsReceipt & { address: string } | undefined {
     if (!hasLogOffset(held.message)) return undefined;
     const { physicalOffset, storeTimestampMs } = held.message;
-    const { address } = this.#leaseOf.get(held)!.target.master;
+    const { address } = this.#leaseOf.get(held)!.source.target.master;
     return { group: this.options.group, physicalOffset, storeTimestampMs, address };
   }
 
@@ -168,11 +167,11 @@ export class GroupFeed extends Feed {
   }
 
   protected override acknowledge(held: UnsettledMessage): Promise<void> {
-    return this.#leases.acknowledge(this.#leaseOf.get(held)!);
+    return this.#leaseOf.get(held)!.ack();
   }
 
   protected override async giveUp(held: UnsettledMessage, cause: string): Promise<void> {
-    await this.#leases.deadLetter(this.#leaseOf.get(held)!, held.message, cause);
+    await this.#leaseOf.get(held)!.deadLetter(cause);
     this.context.counts.messagesOut.dead_letter++;
   }
 
@@ -193,16 +192,19 @@ export class GroupFeed extends Feed {
   }
 
   async #pop(target: PollTarget, maxCount: number, waitMs: number): Promise<boolean> {
-    const popped = await this.#leases.pop(target, maxCount, waitMs);
-    const arrived = popped.map(([message, lease]) => {
+    const { topic, group } = this.options;
+    const source = this.#sources.get(target) ?? new GroupSource(this.context, topic, group, target);
+    this.#sources.set(target, source);
+    const arrived = (await source.pop(maxCount, waitMs)).map((lease) => {
+      const { message } = lease;
       const held = this.hold(message);
       this.#leaseOf.set(held, lease);
-      const key = `${target.master.name} ${this.#leases.holdingTopic(lease)} ${message.queueId}`;
+      const key = `${target.master.name} ${lease.holdingTopic} ${message.queueId}`;
       this.#positions.set(key, message.queueOffset + 1);
       return held;
     });
     if (arrived.length === 0) return false;
-    const finding = this.#leases.findConsumed(target, arrived.map(({ message }) => message));
+    const finding = source.findConsumed(arrived.map(({ message }) => message));
     this.#arriving.set(finding, arrived.length);
     const consumed = await finding;
     this.#arriving.delete(finding);
@@ -218,8 +220,8 @@ export class GroupFeed extends Feed {
     let hasLost = false;
     for (const held of this.held) {
       const lease = this.#leaseOf.get(held)!;
-      if (lease.changing !== undefined || lease.expiryMs - nowMs > amqpLeaseMs / 2) continue;
-      if (lease.expiryMs > nowMs) void this.#leases.change(lease, amqpLeaseMs);
+      if (lease.isChanging || lease.endMs - nowMs > amqpLeaseMs / 2) continue;
+      if (lease.endMs > nowMs) lease.extend(amqpLeaseMs).catch(ignore);
       else hasLost = true;
     }
     // The broker delivers these again.
@@ -256,7 +258,9 @@ export class GroupFeed extends Feed {
     await Promise.all(messages.map((held) => {
       this.forget(held);
       const pauseMs = Math.ceil(held.dueMs - this.context.clock.monotonicMs());
-      return this.#leases.change(this.#leaseOf.get(held)!, Math.max(HAND_BACK_MS, pauseMs), !mayBeSeen(held));
+      return this.#leaseOf.get(held)!.giveBack(Math.max(HAND_BACK_MS, pauseMs), mayBeSeen(held)).catch(
+        ignore,
+      );
     }));
   }
 

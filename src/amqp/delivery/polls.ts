@@ -1,16 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Keeps one long poll going for each place that a feed reads from, as masters and queues come and go. */
+/** Finds and prepares the masters and queues that a feed polls. */
 import { sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import { PollLoops } from "../../requests/poll_loops.ts";
 import type { Master } from "../channel.ts";
 import { fromAny } from "../cluster/durable.ts";
 import type { Context } from "../context.ts";
 
 const RETRY_MS = 1000;
-/** A broker that answers long polls at once, as it does while it stops, is not asked more often than this. */
-const MIN_EMPTY_POLL_MS = 100;
 
 /** A master, or one of its queues. */
 export interface PollTarget {
@@ -38,20 +37,24 @@ export interface PollOptions {
 interface Running extends PollTarget {
   isPrepared: boolean;
   isFailing: boolean;
-  polling: Promise<void> | undefined;
-}
-
-function newTarget(master: Master, queueId: number, key: string): Running {
-  return { master, queueId, key, isPrepared: false, isFailing: false, polling: undefined };
 }
 
 export class Polls {
   readonly #options: PollOptions;
-  #targets = new Map<string, Running>();
+  readonly #loops: PollLoops<Running>;
+  readonly #targets = new Map<string, Running>();
   readonly #fetches = new Set<Promise<unknown>>();
 
   constructor(options: PollOptions) {
     this.#options = options;
+    const { clock } = options.context;
+    this.#loops = new PollLoops({
+      clock,
+      pause: (ms) => sleep(clock, ms),
+      hasRoom: (target) => options.wantedCount(target) > 0,
+      poll: (target) => this.#fetch(target, options.waitMs),
+      onFailure: () => RETRY_MS,
+    });
   }
 
   get isFetching(): boolean {
@@ -73,18 +76,13 @@ export class Polls {
   }
 
   poll(): void {
-    for (const target of this.#targets.values()) {
-      if (target.polling !== undefined || this.#options.wantedCount(target) === 0) continue;
-      target.polling = this.#pollOnce(target).then(() => {
-        target.polling = undefined;
-        this.poll();
-      });
-    }
+    this.#loops.resume();
   }
 
   async refresh(): Promise<boolean> {
     const targets = [...this.#targets.values()].filter(({ isPrepared }) => isPrepared);
-    return (await Promise.all(targets.map((target) => this.#fetch(target, 0)))).includes(true);
+    const fetches = targets.map((target) => this.#fetch(target, 0).catch(() => false));
+    return (await Promise.all(fetches)).includes(true);
   }
 
   /** Resolves once the fetches in flight have ended. */
@@ -97,19 +95,13 @@ export class Polls {
     for (const master of masters) {
       for (const queueId of this.#options.queueIdsOf(master)) {
         const key = `${master.name} ${queueId}`;
-        const target = this.#targets.get(key);
-        if (target !== undefined) target.master = master;
-        else this.#targets.set(key, newTarget(master, queueId, key));
+        const target = this.#targets.get(key) ??
+          { master, queueId, key, isPrepared: false, isFailing: false };
+        target.master = master;
+        this.#targets.set(key, target);
+        this.#loops.add(target);
       }
     }
-  }
-
-  async #pollOnce(target: Running): Promise<void> {
-    const { clock } = this.#options.context;
-    const startMs = clock.monotonicMs();
-    if (await this.#fetch(target, this.#options.waitMs)) return;
-    const pauseMs = target.isFailing ? RETRY_MS : startMs + MIN_EMPTY_POLL_MS - clock.monotonicMs();
-    if (pauseMs > 0) await sleep(clock, pauseMs);
   }
 
   #fetch(target: Running, waitMs: number): Promise<boolean> {
@@ -142,7 +134,7 @@ export class Polls {
       }
       target.isFailing = true;
       target.isPrepared = false;
-      return false;
+      throw error;
     }
   }
 }

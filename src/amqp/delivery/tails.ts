@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Reads the end of a topic once for all its non-durable subscribers on this broker. */
+import { pull } from "../../requests/messages.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import type { Master } from "../channel.ts";
-import { pull } from "../cluster/reads.ts";
 import type { Context } from "../context.ts";
 import { type Requirement, SelectorIndex } from "../selector/selector_index.ts";
 import { MAX_FETCH_COUNT } from "./feed.ts";
@@ -86,7 +86,7 @@ export class Tail {
     maxCount: number,
     waitMs: number,
   ): Promise<Batch> {
-    const query = { topic: this.topic, queueId, offset, maxCount, waitMs, tag: this.tag };
+    const query = { topic: this.topic, queueId, offset, maxCount, suspendMs: waitMs, tags: this.tag };
     const { messages, nextOffset } = await pull(this.#context.cluster.peer(master.address), query);
     return { queue: key, fromOffset: offset, nextOffset, messages };
   }

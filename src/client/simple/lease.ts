@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The consumer's hold on one popped message. Its requests run one at a time: each may replace the receipt. */
+/** A lease, and what the application has done with it. The body stays compressed until the application gets it. */
 import { isBeyondLimit, isLastAttempt, limitsDeliveries } from "../../protocol/attempts.ts";
-import { CURSOR_REVIVE_QUEUE, type PopReceipt } from "../../protocol/pop_receipt.ts";
+import { CURSOR_REVIVE_QUEUE } from "../../protocol/pop_receipt.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { fitsBatchAck, type Popped } from "../../requests/pop_api.ts";
-import type { ReceivedMessage } from "../../requests/received_message.ts";
+import type { AdminPeer } from "../../requests/ask.ts";
+import type { Popped } from "../../requests/pop_api.ts";
+import { PopLease } from "../../requests/pop_lease.ts";
 import type { Source } from "./source.ts";
 
 /** The consumer does not hold the message any more, so the group gets it again. */
@@ -13,32 +14,23 @@ export class LeaseLostError extends Error {
   override name = "LeaseLostError";
 }
 
-export class Lease {
-  /** Its body stays compressed until the application gets it. */
-  readonly message: ReceivedMessage;
+export class Lease extends PopLease<Source> {
   /** 1 for the first. */
   attempt: number;
   /** When the application got the message; undefined while it waits here. Monotonic, like `endMs`. */
   handedMs: number | undefined;
-  /** At the broker, the lease ends about now unless it is renewed. */
-  endMs: number;
   /** The application has called one of the three methods for this attempt. */
   isDecided = false;
   /** The loop that got the message was left, so a decision may never come. */
   isAbandoned = false;
   /** The lease's last request is on its way, or the lease is lost. It is not renewed from then on. */
   isEnding = false;
-  #receipt: PopReceipt;
-  /** Never rejects. */
-  #renewing: Promise<void> | undefined;
   #abort: AbortController | undefined;
   #loss: LeaseLostError | undefined;
 
-  constructor(readonly source: Source, { message, receipt, earlierCount }: Popped, readonly leaseMs: number) {
-    this.message = message;
-    this.attempt = earlierCount + 1;
-    this.endMs = performance.now() + leaseMs;
-    this.#receipt = receipt;
+  constructor(source: Source, popped: Popped, readonly leaseMs: number) {
+    super(source, popped, performance.now() + leaseMs);
+    this.attempt = popped.earlierCount + 1;
   }
 
   get loss(): LeaseLostError | undefined {
@@ -47,7 +39,7 @@ export class Lease {
 
   /** False at Apache, which orders whole queues, and repeats all that follows a message that is given back. */
   get isSettledAlone(): boolean {
-    return this.#receipt.reviveQueueId === CURSOR_REVIVE_QUEUE;
+    return this.receipt.reviveQueueId === CURSOR_REVIVE_QUEUE;
   }
 
   /** Made on first use, because most handlers never look at it. */
@@ -83,57 +75,23 @@ export class Lease {
 
   /** One attempt. @param onLost called if the broker says that the lease has ended */
   renew(onLost: () => void): void {
-    const endMs = performance.now() + this.leaseMs;
-    const { source } = this;
-    this.#renewing ??= source.call((broker) =>
-      source.api.changeInvisibleTime(broker, this.#receipt, this.leaseMs, { renewal: true })
-    ).then((receipt) => {
-      // An ordered message is finished, as when an operator has skipped it.
-      if (receipt.popTimeMs === 0) return onLost();
-      this.#receipt = receipt;
-      this.endMs = endMs;
+    if (this.isChanging) return;
+    this.extend(this.leaseMs).then((isHeld) => {
+      if (!isHeld) onLost();
     }, (error) => {
       if (hasEnded(error)) onLost();
-    }).finally(() => {
-      this.#renewing = undefined;
     });
   }
 
-  async ack(): Promise<void> {
-    if (this.#renewing !== undefined) await this.#renewing;
-    const { source } = this;
-    // A broker of 0.2.0 tells only a single acknowledgement that it came too late.
-    if (performance.now() >= this.endMs || !fitsBatchAck(this.#receipt)) {
-      await this.#persist((broker) => source.api.ack(broker, this.#receipt, { rejectsLate: true }));
-    } else if (!await source.ackTogether(this.#receipt)) throw this.#ended();
-  }
-
-  /** @param isAttempt false if the application has not seen the message */
-  async giveBack(delayMs: number, isAttempt: boolean): Promise<void> {
-    await this.#renewing;
-    const extras = { suspend: isAttempt ? undefined : true };
-    await this.#persist((broker) =>
-      this.source.api.changeInvisibleTime(broker, this.#receipt, delayMs, extras)
-    );
-  }
-
-  /** The copy comes first, so that a failure in between loses nothing. */
-  async deadLetter(cause: string | undefined): Promise<void> {
-    await this.#persist((broker) =>
-      this.source.api.copyToDeadLetters(broker, this.#receipt, this.message, cause)
-    );
-    await this.ack();
-  }
-
-  async #persist(request: Parameters<Source["persist"]>[0]): Promise<void> {
+  protected override async persist<T>(request: (broker: AdminPeer) => Promise<T>): Promise<T> {
     try {
-      await this.source.persist(request);
+      return await this.source.persist(request);
     } catch (error) {
-      throw hasEnded(error) ? this.#ended() : error;
+      throw hasEnded(error) ? this.endedError() : error;
     }
   }
 
-  #ended(): LeaseLostError {
+  protected override endedError(): LeaseLostError {
     this.lose("its lease has ended");
     return this.#loss!;
   }

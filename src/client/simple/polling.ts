@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Pops from every source while the consumer has room. It has its own connections: closing them ends the polls. */
 import type { RemotingClient } from "../../remoting/client.ts";
+import type { PollLoops } from "../../requests/poll_loops.ts";
 import { isWanted } from "../../requests/subscription.ts";
 import { pause } from "../reconnect_backoff.ts";
 import { Delivery, type Surroundings, withhold } from "./delivery.ts";
 import { Lease } from "./lease.ts";
-import { POLL_MS, PollLoops } from "./poll_loops.ts";
+import { newPollLoops, POLL_MS } from "./poll_loops.ts";
 import type { Source } from "./source.ts";
 
 const MAX_COUNT = 32;
@@ -15,12 +16,12 @@ const LAST_RESPONSE_MS = 250;
 export class Polling {
   readonly #around: Surroundings;
   readonly #client: RemotingClient;
-  readonly #loops: PollLoops;
+  readonly #loops: PollLoops<Source>;
 
   constructor(around: Surroundings, client: RemotingClient) {
     this.#around = around;
     this.#client = client;
-    this.#loops = new PollLoops((source) => this.#poll(source), around.report);
+    this.#loops = newPollLoops((source) => this.#poll(source), around.report);
   }
 
   /** Polls these sources from now on. */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** One topic on one broker set, wherever its master is. */
 import { setImmediate } from "node:timers/promises";
+import { systemClock } from "../../base/loop/system_clock.ts";
 import { GROUP_LIMIT, maxAttemptsOf } from "../../protocol/attempts.ts";
 import { decodeGroupConfig, groupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
@@ -11,6 +12,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import type { RemotingClient } from "../../remoting/client.ts";
 import { RemotingIoError } from "../../remoting/errors.ts";
 import { type AdminPeer, adminPeer, ask } from "../../requests/ask.ts";
+import type { LeaseSource } from "../../requests/pop_lease.ts";
 import { backOff, isUnavailable, NoMasterError } from "../reconnect_backoff.ts";
 import { PopApi, type Popped, type PopQuery, type Receiver } from "../../requests/pop_api.ts";
 import type { Routes } from "../../requests/routes.ts";
@@ -34,7 +36,9 @@ interface Shared {
   stoppingSinceMs(): number;
 }
 
-export class Source {
+export class Source implements LeaseSource {
+  readonly clock = systemClock;
+  readonly rejectsLate = true;
   readonly api: PopApi;
   readonly #client: RemotingClient;
   readonly #routes: Routes;

@@ -6,13 +6,12 @@
 import type { LentRequests } from "../../../access/lending.ts";
 import type { CheckPoint } from "../../../protocol/bodies/check_point.ts";
 import type { TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
-import { pullRequest, pullResponse } from "../../../protocol/headers/pull.ts";
 import type { MessageRecord } from "../../../protocol/message/record.ts";
 import { requireRecord } from "../../../protocol/message/records.ts";
-import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
-import { PullSysFlag } from "../../../protocol/message/sys_flag.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
+import { type AdminPeer, adminPeer } from "../../../requests/ask.ts";
+import { pullRecords } from "../../../requests/messages.ts";
 import { queueOffsetIn } from "../../queue_records.ts";
 import { normalTopicOf } from "../../../protocol/message/retry_topic.ts";
 import { REVIVE_GROUP } from "./revive_log.ts";
@@ -41,7 +40,7 @@ export function remoteMessages({ client, route }: RemoteMessagesOptions): Remote
     let failure: unknown = new Error(`no name server knows the broker ${brokerName}`);
     for (const address of addresses) {
       try {
-        return await pullOne(client, address, checkPoint, offset);
+        return await pullOne(adminPeer(client, address, TIMEOUT_MS), checkPoint, offset);
       } catch (error) {
         failure = error;
       }
@@ -51,32 +50,16 @@ export function remoteMessages({ client, route }: RemoteMessagesOptions): Remote
 }
 
 async function pullOne(
-  client: RemoteMessagesOptions["client"],
-  address: string,
+  broker: AdminPeer,
   { topic, queueId }: CheckPoint,
   offset: number,
 ): Promise<MessageRecord | undefined> {
   // Don't pull as the popping group: that could consume its pending offset reset.
-  const fields = pullRequest.encode({
-    consumerGroup: REVIVE_GROUP,
-    topic,
-    queueId,
-    queueOffset: offset,
-    maxMsgNums: 1,
-    sysFlag: PullSysFlag.SUBSCRIPTION,
-    commitOffset: 0,
-    suspendTimeoutMillis: 0,
-    subscription: "*",
-    subVersion: 0,
-    expressionType: "TAG",
-  });
-  const response = await client.request(address, { code: RequestCode.PULL_MESSAGE, fields }, TIMEOUT_MS);
-  const isMoved = response.code === ResponseCode.PULL_OFFSET_MOVED;
-  if (isMoved && offset < pullResponse.decode(response.fields).minOffset) return undefined;
-  if (response.code !== ResponseCode.SUCCESS || response.body === null) {
-    throw new ResponseError(response.code, response.remark ?? "the broker has no such message");
-  }
-  const record = requireRecord(response.body);
+  const from = { group: REVIVE_GROUP, topic, queueId, offset, maxCount: 1 };
+  const { code, records, minOffset } = await pullRecords(broker, from);
+  if (code === ResponseCode.PULL_OFFSET_MOVED && offset < minOffset) return undefined;
+  if (records === null) throw new ResponseError(code, "the broker has no such message");
+  const record = requireRecord(records);
   // A later offset means that the requested message has expired.
   return queueOffsetIn(topic, record) === offset ? record : undefined;
 }
