@@ -1,15 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Requests to a broker's MQTT server. Each resolves to undefined if the broker serves no MQTT. */
 import {
+  copiesRequest,
   type KickRequest,
   kickRequest,
+  type MoveRequest,
+  moveRequest,
+  type MqttCopies,
+  type MqttMoveStatus,
   type MqttSessionList,
   type SessionsRequest,
   sessionsRequest,
 } from "../protocol/bodies/mqtt_sessions.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ACCEPTS_PARTIAL } from "../protocol/visibility.ts";
-import { type AdminPeer, askJson } from "../requests/ask.ts";
+import { type AdminPeer, askJson, tryJson } from "../requests/ask.ts";
 
 export function mqttSessions(
   broker: AdminPeer,
@@ -63,4 +68,17 @@ export function kickMqttSession(
   request: KickRequest,
 ): Promise<{ found: boolean } | undefined> {
   return askJson(broker, RequestCode.KICK_MQTT_SESSION, kickRequest.encode(request));
+}
+
+/** Also undefined for a broker before 0.4.0. */
+export function askMqttMove(
+  broker: AdminPeer,
+  { action = "status", takers = "", sets = "" }: Partial<MoveRequest> = {},
+): Promise<MqttMoveStatus | undefined> {
+  return tryJson(broker, RequestCode.MOVE_MQTT_SESSIONS, moveRequest.encode({ action, takers, sets }));
+}
+
+/** Also undefined for a broker before 0.4.0. */
+export function mqttCopies(broker: AdminPeer, master: string): Promise<MqttCopies | undefined> {
+  return tryJson(broker, RequestCode.GET_MQTT_COPIES, copiesRequest.encode({ master }));
 }

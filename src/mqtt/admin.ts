@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The requests behind `rmq mqtt`. */
+import { atMost } from "../base/loop/at_most.ts";
 import { eachSliced, Slices } from "../base/loop/slices.ts";
 import type {
   KickRequest,
+  MoveRequest,
+  MqttCopies,
+  MqttMoveStatus,
   MqttSessionInfo,
   MqttSessionList,
   SessionsRequest,
@@ -12,6 +16,7 @@ import type { Visibility } from "../protocol/visibility.ts";
 import { formatAddress } from "../remoting/connection.ts";
 import { VERSION_NAMES } from "./counts.ts";
 import type { Feed } from "./delivery/feed.ts";
+import { clientTextOf } from "./delivery/inherited.ts";
 import { backlogOffsets } from "./delivery/unread.ts";
 import type { Session } from "./sessions/session.ts";
 import type { State } from "./state.ts";
@@ -19,6 +24,7 @@ import { kicked } from "./wire/reasons.ts";
 
 /** Backlogs are counted by reading them, for this long per request. */
 export const COUNT_MS = 1000;
+const CATCH_UP_MS = 2000;
 
 export async function listSessions(
   state: State,
@@ -42,12 +48,13 @@ export async function listSessions(
   const sessions: MqttSessionInfo[] = [];
   for (const session of listed) {
     const subscriptions = [];
-    for (const { text, options, feed } of [...session.subscriptions.values()]) {
-      subscriptions.push({
-        filter: text,
-        qos: options.qos,
-        backlog: await countBacklog(state, feed, slices, endMs),
-      });
+    for (
+      const [filter, parts] of Map.groupBy(session.subscriptions.values(), ({ text }) => clientTextOf(text))
+    ) {
+      const counts = [];
+      for (const { feed } of parts) counts.push(await countBacklog(state, feed, slices, endMs));
+      const backlog = counts.reduce((sum, count) => sum === null || count === null ? null : sum + count);
+      subscriptions.push({ filter, qos: parts[0].options.qos, backlog });
     }
     // The backlog of such a share shows with the session that stands for this one there.
     for (const { text, options } of session.memberships?.values() ?? []) {
@@ -104,4 +111,27 @@ export async function kick(
   if (error !== undefined) throw error;
   await new Promise<void>((confirm, fail) => confirmations.add({ isWanted: true, confirm, fail }));
   return true;
+}
+
+export function moveSessions({ departures }: State, { action, takers, sets }: MoveRequest): MqttMoveStatus {
+  if (action === "start") departures.leave(takers.split(";"), sets.split(";"));
+  if (action === "stop") departures.isLeaving = false;
+  return departures.status;
+}
+
+/** What this master has of a master's messages, once it has tried to catch up. */
+export async function copiesOf(state: State, master: string): Promise<MqttCopies> {
+  const { peers, clock, counts, settings, filters } = state;
+  if (master === settings().brokerName) return { isBehind: false, retainedCount: counts.retainedMessages };
+  if (!settings().mqttCluster) return { isBehind: false, retainedCount: 0 };
+  let hasAll = false;
+  const catchUp = async () => {
+    await peers.refresh();
+    await peers.requireAllCopied([master]);
+    const peer = peers.named(master);
+    await peer?.fetchingRetained;
+    hasAll = peer !== undefined && !peer.isDown;
+  };
+  await atMost(clock, CATCH_UP_MS, catchUp().catch(() => {}));
+  return { isBehind: !hasAll && filters.tree.size > 0, retainedCount: hasAll ? counts.retainedMessages : 0 };
 }

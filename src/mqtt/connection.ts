@@ -297,7 +297,9 @@ export class MqttConnection implements InboxConnection {
         return this.#turnAway(problem);
       }
       this.#open(given);
-      if (!given.isCleanStart) provisionalSessions.begin(given.clientId, found.absent ?? []);
+      if (this.#connected !== undefined && !given.isCleanStart) {
+        provisionalSessions.begin(given.clientId, found.absent ?? []);
+      }
     });
     if (owner === undefined || !this.isOpen) return;
     const { remote: { host, port }, isSecure } = this;
@@ -320,6 +322,8 @@ export class MqttConnection implements InboxConnection {
 
   #open(given: Connect): void {
     const { state } = this.#host;
+    const obstacle = state.departures.obstacleFor(given.clientId);
+    if (obstacle !== undefined) return this.#turnAway(obstacle);
     const { connected, reply } = connect(state, this.#host, this, given, this.#guest?.member);
     this.#connected = connected;
     this.#heardMs = state.clock.monotonicMs();

@@ -8,7 +8,12 @@ import type { Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { getLogger } from "@logtape/logtape";
 import type { Operations } from "../broker/operations.ts";
-import { kickRequest, sessionsRequest } from "../protocol/bodies/mqtt_sessions.ts";
+import {
+  copiesRequest,
+  kickRequest,
+  moveRequest,
+  sessionsRequest,
+} from "../protocol/bodies/mqtt_sessions.ts";
 import type { Fields } from "../protocol/header.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { FULL_VISIBILITY } from "../protocol/visibility.ts";
@@ -131,10 +136,17 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     if (code === RequestCode.GET_GROUP_STATUS || code === RequestCode.LOCATE_MESSAGES) {
       return await inquire(code, fields!);
     }
-    const [{ state }, { kick, listSessions }] = await Promise.all([load(), import("./admin.ts")]);
+    const [{ state }, { copiesOf, kick, listSessions, moveSessions }] = await Promise.all([
+      load(),
+      import("./admin.ts"),
+    ]);
     await state.restored;
     if (code === RequestCode.LIST_MQTT_SESSIONS) {
       return await listSessions(state, sessionsRequest.decode(fields), visibility);
+    }
+    if (code === RequestCode.MOVE_MQTT_SESSIONS) return moveSessions(state, moveRequest.decode(fields));
+    if (code === RequestCode.GET_MQTT_COPIES) {
+      return await copiesOf(state, copiesRequest.decode(fields).master);
     }
     return { found: await kick(state, kickRequest.decode(fields)) };
   }

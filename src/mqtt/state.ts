@@ -26,6 +26,8 @@ import type { Share } from "./delivery/subscription.ts";
 import { TopicPlacement } from "./messages/placement.ts";
 import { Retained, type RetainedRow } from "./messages/retained.ts";
 import { TopicMapping } from "./messages/topics.ts";
+import { Arrivals } from "./moves/arrivals.ts";
+import { Departures } from "./moves/departures.ts";
 import type { Change, WillRow } from "./sessions/changes.ts";
 import { Journal, type RecoveredJournal } from "./sessions/journal.ts";
 import { sendLateRetained } from "./sessions/late_retained.ts";
@@ -78,6 +80,8 @@ export class State implements Broker {
   readonly owners: SessionOwners = new SessionOwners(this);
   readonly provisionalSessions: ProvisionalSessions = new ProvisionalSessions(this);
   readonly shareMoves: ShareMoves = new ShareMoves(this);
+  readonly departures: Departures = new Departures(this);
+  readonly arrivals: Arrivals;
   readonly willChecks: WillChecks = new WillChecks(this);
   readonly ownFilters: OwnFilters = new OwnFilters(this);
   readonly tickets: Tickets = new Tickets(this);
@@ -134,6 +138,7 @@ export class State implements Broker {
       },
     }, recovered);
     this.sessions = new Sessions(this);
+    this.arrivals = new Arrivals(this);
     this.restoration = new Restoration(this, recovered.replay);
     const firstPosition = Math.min(recovered.replay.firstPosition, broker.store.dispatchedOffset);
     this.router.offset = Math.max(recovered.routedOffset ?? 0, firstPosition);
@@ -147,6 +152,10 @@ export class State implements Broker {
         for (const { feed } of subscriptions.values()) feed.rewind(fromOffset);
       }
     });
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   readonly publishWill = (session: Session, will: WillRow, timing?: WillTiming): boolean =>
@@ -169,6 +178,8 @@ export class State implements Broker {
     for (const feed of this.paused) feed.resumeIfReadable();
     this.peers.onSecond();
     this.shareMoves.onSecond();
+    this.departures.onSecond();
+    this.arrivals.onSecond();
     this.sessions.sweep();
     this.#sweepRetained();
     this.placement.forgetMissing();

@@ -213,6 +213,8 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   DELETE_SUBSCRIPTION_GROUP_LIST:           ["jsonTable", "ignored",                "queues",  "rewinds"],
   LIST_MQTT_SESSIONS:                       ["none",      "handler",                "nothing", "nothing"],
   KICK_MQTT_SESSION:                        ["none",      "handler",                "nothing", "nothing"],
+  MOVE_MQTT_SESSIONS:                       ["none",      "handler",                "nothing", "nothing"],
+  GET_MQTT_COPIES:                          ["none",      "handler",                "nothing", "nothing"],
   ASK_MQTT_MASTER:                          ["jsonTexts", "handler",                "nothing", "nothing"],
   LIST_CLIENTS:                             ["none",      "handler",                "nothing", "nothing"],
   DISCONNECT_CLIENTS:                       ["none",      "handler",                "nothing", "nothing"],

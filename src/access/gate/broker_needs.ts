@@ -295,6 +295,8 @@ function clusterNeeds(cluster: string): NeedsByName {
     KICK_MQTT_SESSION: (
       { clientId = "" },
     ) => [{ ...onGroup(mqttGroupOf(clientId), "Update"), otherwise: onCluster(cluster, "Update") }],
+    MOVE_MQTT_SESSIONS: update,
+    GET_MQTT_COPIES: get,
     // It reads every topic, and admits clients.
     ASK_MQTT_MASTER: () => [SUPER_USER],
     LIST_CLIENTS: list,

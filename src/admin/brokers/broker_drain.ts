@@ -3,10 +3,11 @@
 import { setTimeout } from "node:timers/promises";
 import { brokerState } from "./broker_state.ts";
 import { runtimeInfo } from "../../requests/brokers.ts";
+import { describeError } from "../checks/sentences.ts";
 import { type Answers, type Broker, Cluster } from "../cluster.ts";
 import { lagOf } from "../groups/group_facts.ts";
 import { onlineGroup, producers } from "../../requests/groups.ts";
-import { mqttSessions } from "../mqtt.ts";
+import { askMqttMove, mqttSessions } from "../mqtt.ts";
 import { allConsumeStats } from "../../requests/offsets.ts";
 import { INNER_PRODUCER } from "../../requests/heartbeats.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
@@ -14,6 +15,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 
 const POLL_MS = 1000;
+const MOVE_POLL_MS = 200;
 
 /** Clients refresh routes every 30 seconds, and may send to a drained broker until then. */
 const OLD_ROUTES_MS = 35_000;
@@ -36,8 +38,60 @@ export async function previewResume(cluster: Cluster, broker: string): Promise<B
 }
 
 /** @returns the number of topics that each name server changed */
-export function applyResume(cluster: Cluster, { name }: Broker): Promise<Answers<string, number>> {
-  return cluster.eachNameServer((nameServer) => nameServer.addWritePerm(name));
+export async function applyResume(cluster: Cluster, broker: Broker): Promise<Answers<string, number>> {
+  const answers = await cluster.eachNameServer((nameServer) => nameServer.addWritePerm(broker.name));
+  await askMqttMove(broker, { action: "stop" }).catch((error) => {
+    cluster.warn(
+      broker.name,
+      `if its MQTT sessions were moved, it still takes no new ones: ${describeError(error)}`,
+    );
+  });
+  return answers;
+}
+
+/**
+ * Moves a master's MQTT sessions to the masters that are not drained.
+ * @returns how many have moved @throws Error if some remain
+ */
+export async function moveMqttSessions(
+  cluster: Cluster,
+  master: Broker,
+  stopRequested: Promise<void>,
+  onProgress: (remainingCount: number) => void,
+): Promise<number> {
+  if (!(await runtimeInfo(master)).has("mqttAddress")) return 0;
+  const choice = { cluster: master.cluster };
+  const masters = await cluster.masters(choice);
+  const drained = [master.name, ...await drainedBrokers(cluster)];
+  const takers = [];
+  for (const other of masters) {
+    if (!drained.includes(other.name) && await askMqttMove(other)) takers.push(other.name);
+  }
+  if (takers.length === 0) {
+    throw new Error(
+      "MQTT sessions need another master that has mqttPort, runs rmq 0.4.0 or later, and is not drained.",
+    );
+  }
+  const sets = [...masters, ...await cluster.noteAbsences(choice)].map(({ name }) => name);
+  let status = await askMqttMove(master, { action: "start", takers: takers.join(";"), sets: sets.join(";") });
+  let action = "status";
+  void stopRequested.then(() => {
+    action = "stop";
+  });
+  while (status?.isRunning) {
+    onProgress(status.remainingCount);
+    await setTimeout(MOVE_POLL_MS);
+    status = await askMqttMove(master, { action });
+  }
+  if (status === undefined) {
+    throw new Error(`${master.name} must be a master with rmq 0.4.0 or later to move MQTT sessions.`);
+  }
+  const { problem, remainingCount, movedCount } = status;
+  if (problem === null && remainingCount === 0) return movedCount;
+  const cause = problem ?? "it has restarted";
+  throw new Error(
+    `${master.name} keeps ${remainingCount} MQTT sessions: ${cause}. The command can be repeated.`,
+  );
 }
 
 /** The names of the brokers to which no producer is routed. */

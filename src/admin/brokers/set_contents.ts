@@ -16,7 +16,7 @@ import { groupsOfTopic, topicConfigs, topicStats } from "../../requests/topics.t
 import type { Broker, Cluster } from "../cluster.ts";
 import { lagOf } from "../groups/group_facts.ts";
 import { exactStatuses, unfinishedCount } from "../groups/group_status.ts";
-import { mqttSessions } from "../mqtt.ts";
+import { mqttCopies, mqttSessions } from "../mqtt.ts";
 import { countsOf, topicExtras } from "../topics/topic_counts.ts";
 import { kindOfTopic, reservedNames } from "../topics/topic_facts.ts";
 import { drainedBrokers } from "./broker_drain.ts";
@@ -55,7 +55,8 @@ export async function contentsOf(cluster: Cluster, name: string): Promise<string
     ...await topicContents(removal),
     ...tieredMessages(removal),
     ...await mirrors(master),
-    ...await mqttContents(removal),
+    ...await sessionsOfMqtt(master),
+    ...await uncopiedForMqtt(removal),
     ...onlyPorts(removal),
   ].map(printable);
 }
@@ -158,10 +159,27 @@ async function mirrors(master: Master): Promise<string[]> {
     : [];
 }
 
-async function mqttContents({ master }: Removal): Promise<string[]> {
+async function sessionsOfMqtt(master: Master): Promise<string[]> {
   if (!master.info.has("mqttAddress")) return [];
   const sessions = await mqttSessions(master, { prefix: "", only: undefined, topic: undefined, limit: 0 });
-  return sessions?.total ? [`it has ${sessions.total} MQTT sessions`] : [];
+  const command = rmqCommand`broker drain ${master.name} --move-sessions`;
+  return sessions?.total ? [`it has ${sessions.total} MQTT sessions; run \`${command}\``] : [];
+}
+
+/** Masters copy messages and retained messages from each other, and each that is asked here catches up first. */
+async function uncopiedForMqtt({ cluster, master, others }: Removal): Promise<string[]> {
+  const copiesOn = async (one: Master) =>
+    one.info.has("mqttAddress") ? await mqttCopies(one, master.name) : undefined;
+  const ownCount = (await copiesOn(master))?.retainedCount ?? 0;
+  const copies = await inParallel(others, copiesOn);
+  const uncopiedCount = ownCount - Math.max(0, ...copies.map((one) => one?.retainedCount ?? 0));
+  const servesMqtt = [master, ...others].some(({ info }) => info.has("mqttAddress"));
+  const absent = servesMqtt ? await cluster.noteAbsences({ cluster: master.cluster }) : [];
+  return [
+    ...uncopiedCount > 0 ? [`no other set has ${uncopiedCount} of its retained MQTT messages`] : [],
+    ...[...others.filter((_, index) => copies[index]?.isBehind), ...absent]
+      .map(({ name }) => `${name} has not copied its messages for MQTT subscribers`),
+  ];
 }
 
 function onlyPorts({ master, others }: Removal): string[] {

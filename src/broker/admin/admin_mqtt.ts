@@ -28,6 +28,8 @@ export function adminMqttHandlers(
   return [
     [RequestCode.LIST_MQTT_SESSIONS, handle],
     [RequestCode.KICK_MQTT_SESSION, handle],
+    [RequestCode.MOVE_MQTT_SESSIONS, handle],
+    [RequestCode.GET_MQTT_COPIES, handle],
     [RequestCode.ASK_MQTT_MASTER, handleMaster],
   ];
 }

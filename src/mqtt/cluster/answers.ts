@@ -77,11 +77,16 @@ export class PeerAnswers {
 
   async #answerOf(question: Question, state: State | undefined): Promise<unknown> {
     switch (question.ask) {
-      case "find":
+      case "find": {
         state?.owners.onNamedBy(question.from, question.keys);
+        // The asking master may have its answer from the taker of a session before that session leaves here.
+        const wereHere = question.keys.map((key) => state?.departures.isLeaving && state.owners.isHere(key));
         // What the client has published on its last master then precedes what it publishes on its next.
         await state?.peers.catchUp();
-        return question.keys.map((key) => state?.owners.ownershipOf(key, question.from) ?? "none");
+        return question.keys.map((key, index) =>
+          wereHere[index] ? "has" : state?.owners.ownershipOf(key, question.from) ?? "none"
+        );
+      }
       case "compare":
         state?.owners.onNamedBy(question.from, question.held.map(([key]) => key));
         return state?.owners.compare(question.held, question.from) ?? [];
@@ -113,6 +118,9 @@ export class PeerAnswers {
         if (state === undefined) throw refused("this master has no MQTT port");
         if (!mayRead(state, undefined)) throw refused("the broker is not readable (brokerPermission)");
         return this.#retainedPages.pageFor(question.from, question.page, state.retained);
+      case "adopt":
+        if (state === undefined) throw refused("this master has no MQTT port");
+        return await state.arrivals.answer(question.from, question);
       default:
         throw refused(UNKNOWN_QUESTION);
     }

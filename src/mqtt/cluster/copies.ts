@@ -3,18 +3,54 @@
  * A message of another master is copied into this log for the subscribers here. The copy is a record of the broker's
  * own, whose body is the whole original record, so no RocketMQ consumer, light queue or index sees it.
  */
+import { Buffer } from "node:buffer";
 import { PropertyText } from "../../protocol/message/properties.ts";
-import type { MessageRecord } from "../../protocol/message/record.ts";
+import {
+  measureRecord,
+  type MessageRecord,
+  type RecordPlace,
+  writeRecord,
+} from "../../protocol/message/record.ts";
 import { requireRecord } from "../../protocol/message/records.ts";
 import { appendOwn, type Broker, COPIES_TOPIC } from "../broker_view.ts";
 import type { PeerRow } from "../sessions/changes.ts";
 
 const ORIGIN = "origin";
+/** Its copies are only for the sessions that have brought them along, so they are not routed. */
+export const INHERITED_QUEUE_ID = 1;
 
 /** @returns the end of the copy @throws StoreRefusedError, MessageIllegalError */
 export function appendCopy(broker: Broker, from: PeerRow, body: Uint8Array): number {
   const propertyMap = new Map([[ORIGIN, originOf(from)]]);
   return appendOwn(broker, { topic: COPIES_TOPIC, queueId: 0, body, propertyMap }).endOffset;
+}
+
+/** @throws StoreRefusedError, MessageIllegalError */
+export function appendInherited(broker: Broker, originMaster: string, body: Uint8Array) {
+  const propertyMap = new Map([[ORIGIN, originOf({ name: originMaster, runMs: 0 })]]);
+  return appendOwn(broker, { topic: COPIES_TOPIC, queueId: INHERITED_QUEUE_ID, body, propertyMap });
+}
+
+/** The master that has stored a message first; undefined unless the record is a copy. */
+export function originMasterOf({ topic, properties }: MessageRecord): string | undefined {
+  const origin = topic === COPIES_TOPIC ? new PropertyText(properties).get(ORIGIN) : undefined;
+  return origin?.slice(0, origin.lastIndexOf(" "));
+}
+
+/** Where a message is in the log of the master that has stored it first. */
+export function originalPlaceOf(record: MessageRecord): RecordPlace {
+  const original = record.topic === COPIES_TOPIC ? requireRecord(record.body, 0, false) : record;
+  const { physicalOffset, queueOffset, storeTimestampMs } = original;
+  return { physicalOffset, queueOffset, storeTimestampMs };
+}
+
+/** The body for a further copy. */
+export function originalBytesOf(record: MessageRecord): Uint8Array {
+  if (record.topic === COPIES_TOPIC) return record.body;
+  const lengths = measureRecord(record);
+  const bytes = Buffer.alloc(lengths.totalBytes);
+  writeRecord(bytes, 0, record, lengths, record);
+  return bytes;
 }
 
 /** The message that a record stands for, at the record's place in this log. */
@@ -36,6 +72,6 @@ export function afterLastCopy({ store }: Pick<Broker, "store">, row: PeerRow): P
   return { ...row, offset: physicalOffset + totalBytes, mark: [physicalOffset, storeTimestampMs] };
 }
 
-function originOf({ name, runMs }: PeerRow): string {
+function originOf({ name, runMs }: Pick<PeerRow, "name" | "runMs">): string {
   return `${name} ${runMs}`;
 }

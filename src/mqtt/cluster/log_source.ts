@@ -11,17 +11,12 @@ import type { Broker } from "../broker_view.ts";
 import { LogWalker } from "../delivery/log_walker.ts";
 import { TopicMapping } from "../messages/topics.ts";
 import { mayRead } from "../permissions.ts";
+import type { LogMark } from "../sessions/changes.ts";
 import { ClosedTopics } from "./closed_topics.ts";
 import { PeerFilters } from "./filter_list.ts";
 import { LogTail, type TailWaiter } from "./log_tail.ts";
 import { firstAfterMark, hasMark } from "./lost_tail.ts";
-import {
-  type LogMark,
-  MAX_ASKING_MASTERS,
-  READ_WAIT_MS,
-  type ReadAnswer,
-  type ReadQuestion,
-} from "./questions.ts";
+import { MAX_ASKING_MASTERS, READ_WAIT_MS, type ReadAnswer, type ReadQuestion } from "./questions.ts";
 import { ReadBatch } from "./read_batch.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);

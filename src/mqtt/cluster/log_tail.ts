@@ -11,7 +11,7 @@ import { isPlain, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import { CONNECTED_TIME_PROPERTY } from "../sessions/wills.ts";
 import { HashedTopic } from "./filter_list.ts";
-import type { LogMark } from "./questions.ts";
+import type { LogMark } from "../sessions/changes.ts";
 
 /** A record while it is visited. Each part is decoded once, for all masters. */
 export class VisitedRecord {

@@ -6,7 +6,7 @@
 import { Slices } from "../../base/loop/slices.ts";
 import type { Broker } from "../broker_view.ts";
 import { LogWalker } from "../delivery/log_walker.ts";
-import type { LogMark } from "./questions.ts";
+import type { LogMark } from "../sessions/changes.ts";
 
 /** Whether the log still has the marked record, and so all before it. @throws I/O errors */
 export function hasMark({ store }: Pick<Broker, "store">, [offset, storedMs]: LogMark): boolean {

@@ -68,6 +68,8 @@ interface MemberConnection {
 }
 
 export class RemoteMembership {
+  /** Set once the session moves: the master after which its stand-in is named. */
+  firstMaster: string | undefined;
   readonly #context: RemoteMembershipContext;
   readonly #member: MemberSession;
   readonly #onHere: () => void;
@@ -88,7 +90,11 @@ export class RemoteMembership {
   }
 
   get #standInId(): string {
-    return standInIdOf(this.#context.settings().brokerName, this.#member.clientId, this.text);
+    return standInIdOf(
+      this.firstMaster ?? this.#context.settings().brokerName,
+      this.#member.clientId,
+      this.text,
+    );
   }
 
   get #standInSeconds(): number {

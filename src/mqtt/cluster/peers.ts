@@ -92,6 +92,36 @@ export class Peers {
     await atMost(clock, CATCH_UP_MS, Promise.all(this.all.map(work)));
   }
 
+  /** Asks the name servers for new masters. */
+  async refresh(): Promise<void> {
+    this.#list(true);
+    await this.#listing;
+  }
+
+  /**
+   * The absent masters that may still have messages for the subscribers here.
+   * @param sets all sets of the cluster. If they are unknown, a master counts as removed after a long absence
+   */
+  missing(sets: readonly string[] | undefined): string[] {
+    return this.all.filter(({ name, isDown, isLongAbsent, copier }) =>
+      isDown && copier.row !== undefined && (sets?.includes(name) ?? !isLongAbsent)
+    ).map(({ name }) => name);
+  }
+
+  /** Like `catchUp`, without a time limit. @param sets see `missing` @throws Error if messages are not copied */
+  async requireAllCopied(sets: readonly string[] | undefined): Promise<void> {
+    const { store, settings } = this.#context;
+    if (this.#expectsNews) await this.#listing;
+    const missedBefore = this.missing(sets);
+    await Promise.all(this.all.map((peer) => peer.catchUp()));
+    const [missed] = [...missedBefore, ...this.missing(sets)];
+    if (missed !== undefined) {
+      throw new Error(`${settings().brokerName} can't read the messages of ${missed}`);
+    }
+    if (this.#state === "stopped") throw new Error(`${settings().brokerName} is stopping`);
+    if (store.refusal !== undefined) throw new Error(store.refusal.message);
+  }
+
   named(name: string): Peer | undefined {
     return this.#peers.get(name);
   }

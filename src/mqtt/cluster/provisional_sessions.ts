@@ -2,7 +2,7 @@
 /**
  * A client that has waited in vain for the master of its session gets a provisional one. The older session goes on
  * collecting, and has all that the provisional one has once its master has copied the others' logs. So the client
- * returns to the older session, unless that lacks one of its subscriptions.
+ * returns to the older session, unless that lacks one of its subscriptions: then the two are merged.
  */
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
@@ -84,7 +84,7 @@ export class ProvisionalSessions {
     const { restoration, sessions } = this.#context;
     restoration.restore(clientId);
     const session = sessions.table.get(clientId);
-    if (!session?.isKept || session.username !== username) return null;
+    if (!session?.isKept || session.username !== username || session.move !== undefined) return null;
     const leadMs = connectedMs - (session.connectedMs ?? 0);
     const awaitsMaster = session.absentOwners?.includes(master);
     if (leadMs < 0 || ((awaitsMaster || session.mayHaveOlder) && leadMs === 0)) return null;
@@ -95,7 +95,11 @@ export class ProvisionalSessions {
 }
 
 /** Whether the master may have an older session of the client. */
-function isProvisional({ absentOwners, mayHaveOlder, isKept }: Session, { name, isNew }: Peer): boolean {
+function isProvisional(
+  { absentOwners, mayHaveOlder, isKept, move }: Session,
+  { name, isNew }: Peer,
+): boolean {
+  if (move !== undefined) return false;
   return absentOwners?.includes(name) || (isNew && mayHaveOlder && isKept);
 }
 

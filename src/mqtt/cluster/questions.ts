@@ -5,6 +5,7 @@
  */
 import { MAX_FRAME_BYTES } from "../../remoting/frame.ts";
 import type { RetainedRow } from "../messages/retained.ts";
+import type { LogMark, SessionRow } from "../sessions/changes.ts";
 
 /** The fields of every question. */
 export interface QuestionHeader {
@@ -16,12 +17,6 @@ export interface QuestionHeader {
   /** Since 0.3.0. Whether the asking master refuses the clients that lack a right. */
   readonly isEnforcing?: boolean;
 }
-
-/**
- * The last record that a master has read in the log of another. Before the first one, the offset is null and the time
- * is that of the read.
- */
-export type LogMark = readonly [offset: number | null, storedMs: number];
 
 /** How far a master has read the log of another. */
 export interface LogPosition {
@@ -128,6 +123,28 @@ export interface MovedClient {
   readonly connectedMs: number;
 }
 
+/** A message of a backlog that moves, or a piece of a long one. */
+export interface MovedMessage {
+  /** In the log of the asking master. */
+  readonly offset: number;
+  /** The master that has stored it first. */
+  readonly origin: string;
+  /** The keys of the filters that list it. */
+  readonly filters: readonly string[];
+  /** The original record. */
+  readonly base64: string;
+  readonly isLast: boolean;
+}
+
+/** See `moves/steps.ts`. */
+export type AdoptionStep =
+  | { readonly kind: "sessions"; readonly rows: readonly SessionRow[]; readonly isFirst: boolean }
+  | { readonly kind: "messages"; readonly messages: readonly MovedMessage[] }
+  | { readonly kind: "commit" | "abort" };
+
+/** A session is "known" if an earlier move has brought it, and "superseded" if its client has asked for a new one since. */
+export type AdoptionVerdict = "wanted" | "known" | "superseded";
+
 export interface Questions {
   find: { question: { keys: readonly OwnedKey[] }; answer: Ownership[] };
   /** The answer lists what the asking master must give up. The other gives up the rest that both have. */
@@ -146,6 +163,11 @@ export interface Questions {
   moved: { question: { clients: readonly MovedClient[] }; answer: (string | null)[] };
   /** Since 0.3.0. Lists the retained messages and their removals. Pages are asked in order, from 0. */
   retained: { question: { page: number }; answer: { rows: RetainedRow[]; isLast: boolean } };
+  /** Since 0.4.0. The answer has a verdict for each row of the step. For `sets`, see `Peers.missing`. */
+  adopt: {
+    question: { moveId: string; sets: readonly string[] | undefined; step: AdoptionStep };
+    answer: AdoptionVerdict[];
+  };
 }
 
 export type Question = {

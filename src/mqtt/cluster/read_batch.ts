@@ -5,9 +5,10 @@ import { getLogger } from "@logtape/logtape";
 import { type Broker, isDeleted, STATE_TOPIC } from "../broker_view.ts";
 import type { RecordVisitor } from "../delivery/log_walker.ts";
 import type { TopicMapping } from "../messages/topics.ts";
+import type { LogMark } from "../sessions/changes.ts";
 import type { PeerFilters } from "./filter_list.ts";
 import { VisitedRecord } from "./log_tail.ts";
-import { type LogMark, MAX_RECORD_BYTES, type ReadQuestion } from "./questions.ts";
+import { MAX_RECORD_BYTES, type ReadQuestion } from "./questions.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * A session or a share lives on one master, its owner, from its start to its end. There is no directory: a master asks
+ * A session or a share lives on one master, its owner, unless `moves/` takes it to another. There is no directory: a master asks
  * all others before it creates one. If an absent master turns out to have it too, one of the two gives it up.
  */
 import { getLogger } from "@logtape/logtape";
@@ -32,6 +32,7 @@ export interface SessionOwnersContext extends Pick<Broker, "settings" | "clock">
   readonly restoration: Restoration;
   readonly shares: ReadonlyMap<string, Share>;
   readonly shareMoves: ShareMoves;
+  readonly departures: { yieldTo(master: string, session: Session): void };
   readonly provisionalSessions: ProvisionalSessions;
 }
 
@@ -56,7 +57,14 @@ export class SessionOwners {
 
   /** @throws MqttError if a session can't be read */
   isHere(key: OwnedKey): boolean {
-    return this.#rankedKeyOf(key) !== undefined;
+    return this.#rankedKeyOf(key) !== undefined || this.#isMoving(key);
+  }
+
+  /** During a move both masters claim a key, so that no third one creates it, and neither compares it. */
+  #isMoving(key: OwnedKey): boolean {
+    if (key.startsWith("share")) return Boolean(this.#context.shares.get(nameOf(key))?.moving.size);
+    const move = this.#sessionOf(nameOf(key))?.move;
+    return move === "leaving" || move === "arriving";
   }
 
   /** @param use is called at once with the result, before another master can ask */
@@ -206,23 +214,27 @@ export class SessionOwners {
   }
 
   #giveUp(key: OwnedKey, master: string): void {
-    const { shares, shareMoves } = this.#context;
+    const { shares, shareMoves, departures } = this.#context;
     const name = nameOf(key);
-    if (!this.isHere(key)) return;
+    if (this.#rankedKeyOf(key) === undefined) return;
     const share = key.startsWith("share") ? shares.get(name) : undefined;
     // A stalled share asks again and again.
     if (share === undefined || shareMoves.rankOf(share) === 0) {
       logger.info("MQTT: {master} has the {key} too, and keeps it", { master, key: printable(key) });
     }
-    if (share !== undefined) shareMoves.begin(share, master);
-    else this.#discard(this.#sessionOf(name)!, `the client id has a later session on ${master}`);
+    if (share !== undefined) return shareMoves.begin(share, master);
+    const session = this.#sessionOf(name)!;
+    const why = `the client id has a later session on ${master}`;
+    const mayHaveBacklog = session.isKept &&
+      (session.subscriptions.size > 0 || session.memberships !== undefined);
+    if (!mayHaveBacklog) return this.#discard(session, why);
+    disconnect(session, why);
+    departures.yieldTo(master, session);
   }
 
-  /** Ends a session without its will, because the client has only moved. */
   #discard(session: Session, why: string): void {
     const { sessions } = this.#context;
-    session.will = undefined;
-    session.client?.close(new MqttError("session_taken_over", why));
+    disconnect(session, why);
     if (sessions.table.get(session.clientId) === session) sessions.end(session);
   }
 
@@ -236,12 +248,12 @@ export class SessionOwners {
     const { shares, shareMoves, clock } = this.#context;
     if (key.startsWith("share")) {
       const share = shares.get(nameOf(key));
-      return share === undefined || shareMoves.has(share)
+      return share === undefined || shareMoves.has(share) || this.#isMoving(key)
         ? undefined
         : [key, shareMoves.rankOf(share), null, null];
     }
     const session = this.#sessionOf(nameOf(key));
-    if (session === undefined) return undefined;
+    if (session === undefined || session.move !== undefined) return undefined;
     const { client, wasInterrupted, offlineSinceMs, expiresAtMs, will, username = null, connectedMs = null } =
       session;
     if (client !== undefined) return [key, CONNECTED_RANK + client.connectedMs, username, connectedMs];
@@ -255,6 +267,12 @@ export class SessionOwners {
     restoration.restore(clientId);
     return sessions.table.get(clientId);
   }
+}
+
+/** Drops the will, because the client has only moved. */
+function disconnect(session: Session, why: string): void {
+  session.will = undefined;
+  session.client?.close(new MqttError("session_taken_over", why));
 }
 
 function nameOf(key: OwnedKey): string {

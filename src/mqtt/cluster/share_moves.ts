@@ -83,12 +83,14 @@ export class ShareMoves {
   async #advance(share: Share, move: Move): Promise<void> {
     const peer = this.#context.peers.named(move.to);
     // The shares are compared again when that master is listed.
-    if (peer === undefined || share.members.size === 0) return void this.#moves.delete(share);
+    if (peer === undefined || share.members.size === 0 || share.moving.size > 0) {
+      return void this.#moves.delete(share);
+    }
     move.isBusy = true;
     try {
       if (move.endOffset === undefined) await this.#catchUp(move, peer);
       const hasDelivered = await this.#hasDelivered(share, move);
-      if (this.#moves.get(share) !== move) return;
+      if (this.#moves.get(share) !== move || share.moving.size > 0) return;
       if (!hasDelivered) return this.#noteBacklog(share, move);
       const kept = [...share.members].filter((one) => one.keptAs !== undefined && !move.enrolled.has(one));
       if (kept.length === 0) this.#finish(share);
@@ -118,9 +120,10 @@ export class ShareMoves {
     move.endOffset = store.maxPhysicalOffset;
   }
 
-  async #hasDelivered({ feed }: Share, { endOffset = Infinity }: Move): Promise<boolean> {
+  async #hasDelivered({ feed, inherited }: Share, { endOffset = Infinity }: Move): Promise<boolean> {
     const { router, backlog } = this.#context;
-    return router.offset >= endOffset && (await firstUnfinished(backlog, feed) ?? Infinity) >= endOffset;
+    return inherited.size === 0 && router.offset >= endOffset &&
+      (await firstUnfinished(backlog, feed) ?? Infinity) >= endOffset;
   }
 
   /** Members on other masters join the share that stays, so a backlog that no member takes reverses the move. */

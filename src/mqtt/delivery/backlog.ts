@@ -122,7 +122,7 @@ export class Backlog {
       writeLong(body, places[index], at);
       body.writeInt32BE(places[index + 1], at + 8);
     }
-    const propertyMap = new Map([[Property.TAGS, filter.text]]);
+    const propertyMap = new Map([[Property.TAGS, filter.key]]);
     const record = { topic: BACKLOG_TOPIC, queueId: queueOf(filter), body, propertyMap };
     batch.endOffset = appendOwn(this.#broker, record).endOffset;
   }
@@ -145,7 +145,7 @@ export class Backlog {
   /** Undefined at the end of the queue, where `recent` continues. @throws I/O errors */
   read(filter: Filter, at: number): BacklogRead | Promise<BacklogRead> | undefined {
     const { store } = this.#broker;
-    const { hash, text } = filter;
+    const { hash, key } = filter;
     const queueId = queueOf(filter);
     if (at >= store.maxOffset(BACKLOG_TOPIC, queueId)) return undefined;
     const limits = { maxCount: RECORDS_PER_READ, filter: { matchesEntry: (code: number) => code === hash } };
@@ -153,7 +153,7 @@ export class Backlog {
     const decode = ({ records, nextBeginOffset, giveBack }: Awaited<typeof result>) => {
       const places: RecordPlaces = [];
       for (const record of decodeRecords(records)) {
-        if (new PropertyText(record.properties).get(Property.TAGS) !== text) continue;
+        if (new PropertyText(record.properties).get(Property.TAGS) !== key) continue;
         const body = asBuffer(record.body);
         for (let from = 0; from + PLACE_BYTES <= body.length; from += PLACE_BYTES) {
           places.push(readLong(body, from), body.readInt32BE(from + 8));

@@ -52,8 +52,8 @@ export interface FeedReader {
 export class Feed {
   readonly filter: Filter;
   readonly reader: FeedReader;
-  /** Earlier messages came before the subscription, or were acknowledged before the broker started. */
-  readonly startOffset: number;
+  /** Earlier messages came before the subscription, or, without QoS 2, were acknowledged before the broker started. */
+  startOffset: number;
   /** The messages with QoS 2 before this log offset were sent, and a restart must not send them anew. */
   sentEnd = 0;
   readonly #context: FeedContext;

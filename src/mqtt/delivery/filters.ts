@@ -5,6 +5,7 @@ import { javaHashCode } from "../../protocol/message/java_string.ts";
 import type { Message } from "../messages/message.ts";
 import { TopicTree } from "../messages/topic_tree.ts";
 import type { TopicMapping } from "../messages/topics.ts";
+import { clientTextOf } from "./inherited.ts";
 
 /** The sends that wait until all feeds have had a message. Undefined if only one filter matches it. */
 export type DeferredSends = (() => void)[] | undefined;
@@ -21,10 +22,15 @@ export class Filter {
   live: SmallMap<LiveFeed, LiveFeed> | undefined = undefined;
 
   /**
+   * @param key names it in the tree and the backlog; see `inherited.ts`
    * @param namedTopic the RocketMQ topic that its first level names; undefined for a wildcard
    * @param matchedEnd no routed message that matches ends after this log offset
    */
-  constructor(readonly text: string, readonly namedTopic: string | undefined, public matchedEnd: number) {}
+  constructor(readonly key: string, readonly namedTopic: string | undefined, public matchedEnd: number) {}
+
+  get text(): string {
+    return clientTextOf(this.key);
+  }
 
   setLive(feed: LiveFeed, isLive: boolean): void {
     if (isLive) {
@@ -37,7 +43,7 @@ export class Filter {
 
   /** The tags code of its entries in the backlog. */
   get hash(): number {
-    return javaHashCode(this.text);
+    return javaHashCode(this.key);
   }
 }
 
@@ -47,11 +53,11 @@ export class Filters {
   constructor(readonly mapping: TopicMapping, readonly onAdded?: (filter: Filter) => void) {}
 
   /** @param logEnd the end of the visible log */
-  acquire(text: string, logEnd: number): Filter {
-    let filter = this.tree.get(text);
+  acquire(key: string, logEnd: number): Filter {
+    let filter = this.tree.get(key);
     if (filter === undefined) {
-      filter = new Filter(text, this.mapping.namedTopicOfFilter(text), logEnd);
-      this.tree.set(text, filter);
+      filter = new Filter(key, this.mapping.namedTopicOfFilter(clientTextOf(key)), logEnd);
+      this.tree.set(key, filter);
       this.onAdded?.(filter);
     }
     filter.feedCount++;
@@ -59,6 +65,6 @@ export class Filters {
   }
 
   release(filter: Filter): void {
-    if (--filter.feedCount === 0) this.tree.delete(filter.text);
+    if (--filter.feedCount === 0) this.tree.delete(filter.key);
   }
 }

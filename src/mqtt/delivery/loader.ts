@@ -16,6 +16,12 @@ export interface MessageLoaderContext extends Pick<Broker, "store" | "clock" | "
   readonly mapping: TopicMapping;
 }
 
+/** Whether a message has expired, or its topic was deleted. @param original see `originalOf` */
+export function isGone(context: Pick<Broker, "store" | "deletedTopics">, original: MessageRecord): boolean {
+  return isDeleted(context, original.topic, original.physicalOffset) ||
+    context.store.retention.hides(original);
+}
+
 export class MessageLoader {
   readonly #context: MessageLoaderContext;
   readonly #reader: { wake(): void };
@@ -42,8 +48,7 @@ export class MessageLoader {
       return "reading";
     }
     const record = fetched && originalOf(fetched);
-    if (record === undefined || isDeleted(this.#context, record.topic, offset)) return "gone";
-    if (this.#context.store.retention.hides(record)) return "gone";
+    if (record === undefined || isGone(this.#context, record)) return "gone";
     const properties = new PropertyText(record.properties);
     return new Message(record, topicFor(filter, this.#context.mapping, record.topic, properties), properties);
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Sends a session's messages over its connection, as far as the client's receive maximum and the socket allow:
- * first those that an earlier connection left unacknowledged, then retained ones, then the feeds in log order.
+ * first those that an earlier connection left unacknowledged, then retained and inherited ones, then the feeds in log order.
  * Overlapping subscriptions get one copy of a message from the log; a shared subscription gets its own.
  */
 import { Buffer } from "node:buffer";
@@ -28,6 +28,7 @@ import { CAUGHT_UP, READING } from "./feed.ts";
 import type { DeferredSends } from "./filters.ts";
 import type { Handshakes, WaitingConnection } from "./handshakes.ts";
 import { type Delivery, sendingRow } from "./in_flight.ts";
+import { moveCountOf } from "./inherited.ts";
 import { MessageLoader } from "./loader.ts";
 import {
   type DeliveryContext,
@@ -324,11 +325,14 @@ export class Outbox implements Receiver {
   #sendWaiting(behind: Set<Subscription>): boolean {
     let earliest: Subscription[] = [];
     let offset = CAUGHT_UP;
+    let moveCount = 0;
     for (const subscription of behind) {
       const next = subscription.feed.peek();
+      const moreMoves = moveCountOf(subscription.text) - moveCount;
       if (next === CAUGHT_UP) behind.delete(subscription);
-      else if (next === offset) earliest.push(subscription);
-      else if (next < offset) {
+      else if (moreMoves === 0 && next === offset) earliest.push(subscription);
+      else if (moreMoves > 0 || (moreMoves === 0 && next < offset)) {
+        moveCount += moreMoves;
         earliest = [subscription];
         offset = next;
       }

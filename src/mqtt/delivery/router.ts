@@ -10,6 +10,7 @@ import { PropertyText } from "../../protocol/message/properties.ts";
 import { emptyFrame, type RecordFrame } from "../../protocol/message/record.ts";
 import { requireFrame } from "../../protocol/message/records.ts";
 import { type Broker, COPIES_TOPIC, isDeleted } from "../broker_view.ts";
+import { INHERITED_QUEUE_ID } from "../cluster/copies.ts";
 import { isPlain, Message, type StoredMessage, topicsOf } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import type { Backlog } from "./backlog.ts";
@@ -89,6 +90,7 @@ export class Router {
   readonly #route = (bytes: Buffer, frame: RecordFrame): void => {
     const topic = storedTopicOf(bytes, frame);
     if (topic !== COPIES_TOPIC) return this.#match(bytes, frame, topic);
+    if (frame.queueId === INHERITED_QUEUE_ID) return;
     const copied = requireFrame(bytes, frame.bodyAt, this.#copied);
     copied.physicalOffset = frame.physicalOffset;
     copied.totalBytes = frame.totalBytes;

@@ -5,8 +5,9 @@ import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { Counts } from "../counts.ts";
 import type { Message } from "../messages/message.ts";
 import { splitShare } from "../messages/topics.ts";
-import { Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
+import { CAUGHT_UP, Feed, type FeedContext, type FeedReader, READING } from "./feed.ts";
 import type { DeferredSends } from "./filters.ts";
+import { clientTextOf, isInherited, moveCountOf } from "./inherited.ts";
 import type { LargeFilters } from "./large_filters.ts";
 import { MessageLoader, type MessageLoaderContext } from "./loader.ts";
 import type { Payloads } from "./payloads.ts";
@@ -161,6 +162,12 @@ export class Share implements FeedReader {
   readonly text: string;
   readonly name: string;
   readonly members = new Set<Subscription>();
+  /** The members whose sessions are moving between masters. */
+  readonly moving = new Set<Subscription>();
+  /** The shares that hold its inherited messages. They have the same members. */
+  readonly inherited = new Set<Share>();
+  /** The share that clients know: this one, unless it is inherited. */
+  readonly #heir: Share;
   readonly #context: DeliveryContext;
   readonly #loader: MessageLoader;
   readonly #kept = new Set<Subscription>();
@@ -177,6 +184,8 @@ export class Share implements FeedReader {
     this.#loader = new MessageLoader(context, this);
     this.feed = new Feed(context, splitShare(text).filter, this, position);
     context.shares.set(text, this);
+    this.#heir = context.shares.get(clientTextOf(text)) ?? this;
+    if (isInherited(text)) this.#heir.inherited.add(this);
   }
 
   get keptAs(): Subscription | undefined {
@@ -206,10 +215,29 @@ export class Share implements FeedReader {
   leave(member: Subscription): void {
     this.detach(member);
     this.members.delete(member);
+    this.moving.delete(member);
     this.update(member);
     if (this.members.size > 0) return;
     this.feed.close();
     this.#context.shares.delete(this.text);
+    if (this.#heir.inherited.delete(this)) this.#wakeLater();
+  }
+
+  /** Whether older messages have yet to be handed out. */
+  get #mustWait(): boolean {
+    const { inherited } = this.#heir;
+    return inherited.size > 0 &&
+      inherited.values().some(({ text, feed }) =>
+        moveCountOf(text) > moveCountOf(this.text) && !feed.isCaughtUp
+      );
+  }
+
+  /** Wakes the shares that have waited for this one. */
+  #wakeLater(): void {
+    if (this.#heir === this) return;
+    for (const share of [this.#heir, ...this.#heir.inherited]) {
+      if (moveCountOf(share.text) < moveCountOf(this.text)) share.wake();
+    }
   }
 
   /** The log offsets of the messages that members have left unacknowledged, and no other has taken. */
@@ -236,7 +264,7 @@ export class Share implements FeedReader {
   }
 
   offer(message: Message): boolean {
-    return this.#returned.size === 0 && this.#handOut(message);
+    return this.#returned.size === 0 && !this.#mustWait && this.#handOut(message);
   }
 
   wake(): void {
@@ -255,12 +283,13 @@ export class Share implements FeedReader {
   /** Hands out waiting messages while a member has room. */
   pump(): void {
     const { feed } = this;
-    if (feed.pauseIfUnreadable()) return;
+    if (feed.pauseIfUnreadable() || this.#mustWait) return;
     for (let count = 0; hasRoom(this.#online); count++) {
       if (count === MESSAGES_PER_TURN) return void setImmediate(() => this.wake());
       const returned = this.#returned.values().next().value;
       const offset = returned?.offset ?? feed.peek();
-      if (offset === READING || !Number.isFinite(offset)) return;
+      if (offset === READING) return;
+      if (offset === CAUGHT_UP) return this.#wakeLater();
       const message = this.#loader.load(offset, returned?.bytes ?? feed.peekedBytes, feed.filter.text);
       if (message === "reading") return;
       if (message === "gone") {

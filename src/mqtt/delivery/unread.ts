@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { Backlog } from "./backlog.ts";
+import type { Slices } from "../../base/loop/slices.ts";
+import type { Backlog, RecordPlaces } from "./backlog.ts";
 import type { Feed } from "./feed.ts";
 import type { Filter } from "./filters.ts";
 
@@ -18,17 +19,57 @@ export async function* backlogOffsetsFrom(
   listedFrom: number | undefined,
 ): AsyncGenerator<number[]> {
   if (listedFrom === undefined) return;
+  for await (const places of backlogPlacesFrom(backlog, filter, listedFrom)) {
+    yield places.filter((_, index) => index % 2 === 0);
+  }
+}
+
+async function* backlogPlacesFrom(
+  backlog: Backlog,
+  filter: Filter,
+  listedFrom: number,
+): AsyncGenerator<RecordPlaces> {
   for (let at: number | undefined = backlog.seek(filter, listedFrom); at !== undefined;) {
-    const read = await backlog.read(filter, at);
-    const places = read?.places ?? backlog.recent(filter);
-    const offsets = [];
-    for (let index = 0; index < places.length; index += 2) {
-      if (places[index] < listedFrom) continue;
-      listedFrom = places[index] + 1;
-      offsets.push(places[index]);
+    const read: { places: RecordPlaces; nextAt?: number } =
+      await (backlog.read(filter, at) ?? { places: backlog.recent(filter) });
+    const places: RecordPlaces = [];
+    for (let index = 0; index < read.places.length; index += 2) {
+      if (read.places[index] < listedFrom) continue;
+      listedFrom = read.places[index] + 1;
+      places.push(read.places[index], read.places[index + 1]);
     }
-    yield offsets;
-    at = read?.nextAt;
+    yield places;
+    at = read.nextAt;
+  }
+}
+
+/**
+ * The messages of several filters in log order, each once. @throws I/O errors
+ * @param starts the log offset at which each filter begins
+ */
+export async function* mergedBacklogs(
+  backlog: Backlog,
+  starts: ReadonlyMap<Filter, number>,
+  slices: Slices,
+): AsyncGenerator<{ offset: number; bytes: number; filters: Filter[] }> {
+  const cursors = Array.from(starts, ([filter, start]) => {
+    return { filter, reads: backlogPlacesFrom(backlog, filter, start), places: [] as RecordPlaces, at: 0 };
+  });
+  for (let advanced = cursors;;) {
+    for (const cursor of advanced) {
+      while (cursor.at === cursor.places.length) {
+        cursor.places = (await cursor.reads.next()).value ?? [Infinity, 0];
+        cursor.at = 0;
+        if (slices.isOver) await slices.pause();
+      }
+    }
+    const offset = cursors.reduce((lowest, { places, at }) => Math.min(lowest, places[at]), Infinity);
+    if (offset === Infinity) return;
+    advanced = cursors.filter(({ places, at }) => places[at] === offset);
+    const [{ places, at }] = advanced;
+    yield { offset, bytes: places[at + 1], filters: advanced.map(({ filter }) => filter) };
+    for (const cursor of advanced) cursor.at += 2;
+    if (slices.isOver) await slices.pause();
   }
 }
 

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The stored format of sessions and retained messages: JSON lists of changes. */
-import type { LogMark } from "../cluster/questions.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 
 export type PackPlace = readonly [offset: number, bytes: number];
@@ -15,6 +14,17 @@ export type SubscriptionRow = [
   retainAsPublished: boolean,
   /** Present for QoS 2; see `Feed.sentEnd`. */
   sentEnd?: number,
+  /** Only for QoS 2; see `Feed.startOffset`. */
+  startOffset?: number,
+];
+
+/** For `firstMaster`, see `RemoteMembership`. */
+export type MembershipRow = [
+  filter: string,
+  qos: number,
+  id: number,
+  retainAsPublished: boolean,
+  firstMaster?: string,
 ];
 
 /** A QoS 2 delivery that awaits its PUBREC or, with the packet id alone, its PUBCOMP. A retained one has offset -1. */
@@ -46,13 +56,21 @@ export interface SessionRow {
   readonly absentOwners?: readonly string[] | undefined;
   /** See `Session.mayHaveOlder`. */
   readonly mayHaveOlder?: true | undefined;
+  /** See `Session.startedMs`. */
+  readonly startedMs?: number | undefined;
   readonly subscriptions: SubscriptionRow[];
   /** The QoS 2 messages that are stored but not released. */
   readonly received?: [packetId: number, checksum: number][] | undefined;
   readonly sending?: SendingRow[] | undefined;
   /** The subscriptions to shares on other masters. */
-  readonly memberships?: [filter: string, qos: number, id: number, retainAsPublished: boolean][] | undefined;
+  readonly memberships?: MembershipRow[] | undefined;
 }
+
+/**
+ * The last record that a master has read in the log of another. Before the first one, the offset is null and the time
+ * is that of the read.
+ */
+export type LogMark = readonly [offset: number | null, storedMs: number];
 
 /** How far the log of another master is copied; see `ReadAnswer`. */
 export interface PeerRow {

@@ -31,8 +31,11 @@ export class PackWriter {
   add(row: SessionRow): void {
     const { clientId, expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will } = row;
     const values = [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will];
-    if (row.connectedMs !== undefined) values.push(row.connectedMs);
-    if (row.connectedMs !== undefined && row.mayHaveOlder) values.push(1);
+    values.push(
+      row.connectedMs,
+      Number(row.connectedMs !== undefined && row.mayHaveOlder === true),
+      row.startedMs,
+    );
     const line = JSON.stringify(values);
     for (const [, position] of subscriptions) this.#firstPosition = Math.min(this.#firstPosition, position);
     this.#clientIds.push(clientId);
@@ -53,7 +56,7 @@ export class PackWriter {
 export function unpack(clientId: string, line: string): SessionRow {
   const [expirySeconds, keepAliveSeconds, offlineSinceMs, subscriptions, username, will, ...rest] = JSON
     .parse(line);
-  const [connectedMs, mayHaveOlder] = rest;
+  const [connectedMs, mayHaveOlder, startedMs] = rest;
   return {
     clientId,
     username: username ?? undefined,
@@ -61,7 +64,8 @@ export function unpack(clientId: string, line: string): SessionRow {
     keepAliveSeconds,
     offlineSinceMs: offlineSinceMs ?? undefined,
     will: will ?? undefined,
-    connectedMs,
+    connectedMs: connectedMs ?? undefined,
+    startedMs: startedMs ?? undefined,
     mayHaveOlder: mayHaveOlder === 1 || undefined,
     subscriptions,
   };

@@ -5,11 +5,16 @@ import { SmallMap } from "../../base/collections/small_map.ts";
 import type { RemoteMembership } from "../cluster/membership.ts";
 import { type Delivery, sendingRows } from "../delivery/in_flight.ts";
 import type { Outbox, SessionDeliveries } from "../delivery/outbox.ts";
-import type { Subscriber, Subscription } from "../delivery/subscription.ts";
+import {
+  type Subscriber,
+  type Subscription,
+  type SubscriptionOptions,
+  subscriptionOptions,
+} from "../delivery/subscription.ts";
 import type { Message } from "../messages/message.ts";
 import type { HostAddress } from "../../remoting/connection.ts";
 import type { MqttError } from "../wire/reasons.ts";
-import type { SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
+import type { MembershipRow, SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
 import type { WildcardPatterns } from "./wildcard_patterns.ts";
 
 /** The connection of a session. */
@@ -42,6 +47,10 @@ export class Session implements Subscriber, SessionDeliveries {
   absentOwners: readonly string[] | undefined = undefined;
   /** It has begun for a client that would have resumed one. A master that is not known yet may have that. */
   mayHaveOlder = false;
+  /** When it began, which identifies it across masters. Undefined if it began under 0.3.0 or earlier. */
+  startedMs: number | undefined = undefined;
+  /** While it moves between masters, it takes no client, does not expire and keeps its will. See `Departures`. */
+  move: "leaving" | "yielding" | "arriving" | undefined = undefined;
   /** Whether the journal has a row of it. */
   isStored = false;
   /** The subscriptions, by the filter as the client wrote it. */
@@ -70,6 +79,14 @@ export class Session implements Subscriber, SessionDeliveries {
     return (this.offlineSinceMs ?? Infinity) + this.expirySeconds * 1000;
   }
 
+  setMove(move: Session["move"]): void {
+    this.move = move;
+    for (const subscription of this.subscriptions.values()) {
+      if (move === undefined) subscription.share?.moving.delete(subscription);
+      else subscription.share?.moving.add(subscription);
+    }
+  }
+
   /** Lets a membership receive, if the session is connected. See `RemoteMembership.attach`. */
   attach(membership: RemoteMembership, isNew: boolean): void {
     if (this.client === undefined) return;
@@ -94,14 +111,12 @@ export class Session implements Subscriber, SessionDeliveries {
       connectedMs: isJudgedByAge ? this.connectedMs : undefined,
       absentOwners: this.absentOwners,
       mayHaveOlder: mayHaveOlder || undefined,
+      startedMs: this.startedMs,
       subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
       received: isKept && received !== undefined ? [...received] : undefined,
       sending: isKept && this.inFlight !== undefined ? sendingRows(this.inFlight) : undefined,
       memberships: isKept && this.memberships !== undefined
-        ? Array.from(
-          this.memberships.values(),
-          ({ text, options }) => [text, options.qos, options.id, options.retainAsPublished],
-        )
+        ? Array.from(this.memberships.values(), membershipRow)
         : undefined,
     };
   }
@@ -110,7 +125,19 @@ export class Session implements Subscriber, SessionDeliveries {
 export function subscriptionRow({ text, feed, options }: Subscription): SubscriptionRow {
   const { qos, id, noLocal, retainAsPublished } = options;
   const row: SubscriptionRow = [text, feed.position, Math.min(qos, 1), id, noLocal, retainAsPublished];
-  if (qos === 2) row.push(feed.sentEnd);
+  if (qos === 2) row.push(feed.sentEnd, feed.startOffset);
+  return row;
+}
+
+export function optionsOfRow(
+  [, , qos, id, noLocal, retainAsPublished, sentEnd]: SubscriptionRow,
+): SubscriptionOptions {
+  return subscriptionOptions(sentEnd === undefined ? qos : 2, id, noLocal, retainAsPublished);
+}
+
+function membershipRow({ text, options, firstMaster }: RemoteMembership): MembershipRow {
+  const row: MembershipRow = [text, options.qos, options.id, options.retainAsPublished];
+  if (firstMaster !== undefined) row.push(firstMaster);
   return row;
 }
 

@@ -8,14 +8,18 @@ import {
   MIN_STAND_IN_SECONDS,
   RemoteMembership,
   type RemoteMembershipContext,
+  standInIdOf,
 } from "../cluster/membership.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";
+import { clientTextOf, isInherited } from "../delivery/inherited.ts";
 import {
   type DeliveryContext,
+  type Share,
   Subscription,
   type SubscriptionOptions,
   subscriptionOptions,
 } from "../delivery/subscription.ts";
+import { mayLag } from "../delivery/unread.ts";
 import { quotaError } from "../rights.ts";
 import type { Connect } from "../wire/connect.ts";
 import { MqttError } from "../wire/reasons.ts";
@@ -23,7 +27,7 @@ import type { Change, SessionRow, WillRow } from "./changes.ts";
 import type { Journal } from "./journal.ts";
 import { LargeWills } from "./large_wills.ts";
 import { requireSessionMemory } from "./session_memory.ts";
-import { Session, subscriptionBytesOf, subscriptionRow } from "./session.ts";
+import { optionsOfRow, Session, subscriptionBytesOf, subscriptionRow } from "./session.ts";
 import type { WillTiming } from "./wills.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -38,6 +42,7 @@ const WILL_RETRY_MS = 5000;
 /** The limits per call, so that a fleet that leaves at once does not block the broker. */
 const MAX_SETTLED = 2000;
 const MAX_SAVED_POSITIONS = 20_000;
+const NO_POSITIONS: ReadonlyMap<string, number> = new Map();
 
 export interface SessionsContext
   extends DeliveryContext, RemoteMembershipContext, Pick<Broker, "settings" | "access" | "quotas"> {
@@ -85,7 +90,10 @@ export class Sessions {
     replaced?.client?.close(new MqttError("session_taken_over", "another connection uses the client id"));
     const old = this.#resumable(clientId, connect.isCleanStart);
     const session = old ?? new Session(clientId);
-    if (old === undefined) session.mayHaveOlder = !connect.isCleanStart;
+    if (old === undefined) {
+      session.mayHaveOlder = !connect.isCleanStart;
+      session.startedMs = connect.connectedMs;
+    }
     const isUnchanged = old?.expirySeconds === sessionExpirySeconds && old.username === username;
     this.table.set(clientId, session);
     this.#soon.delete(session);
@@ -118,19 +126,22 @@ export class Sessions {
   }
 
   #requireAdmission({ clientId, username, sessionExpirySeconds }: SessionRequest): void {
-    const { access, clock, counts, settings } = this.#context;
+    const { access, clock } = this.#context;
     const old = this.table.get(clientId);
     const isOwned = access.isEnabled && old?.username !== undefined && old.expiresAtMs > clock.nowMs();
     if (isOwned && old.username !== username) {
       throw new MqttError("not_authorized", "the client id has a session of another user");
     }
-    const { mqttMaxSessions } = settings();
-    if (sessionExpirySeconds > 0 && !old?.isKept && counts.keptSessions >= mqttMaxSessions) {
-      throw new MqttError("quota_exceeded", `${mqttMaxSessions} sessions are kept already (mqttMaxSessions)`);
-    }
+    if (sessionExpirySeconds > 0 && !old?.isKept) this.#requireRoomForKept();
     const isNew = sessionExpirySeconds > 0 && !(old?.isKept && old.username === username);
     const refusal = quotaError(this.#context.quotas.refusal(username, "sessions", Number(isNew)));
     if (refusal !== undefined) throw refusal;
+  }
+
+  #requireRoomForKept(): void {
+    const { mqttMaxSessions } = this.#context.settings();
+    if (this.#context.counts.keptSessions < mqttMaxSessions) return;
+    throw new MqttError("quota_exceeded", `${mqttMaxSessions} sessions are kept already (mqttMaxSessions)`);
   }
 
   /** Counts a session against its user's quotas or, with a `sign` of -1, takes that back. */
@@ -227,6 +238,7 @@ export class Sessions {
 
   /** Publishes a will that is due, and ends an expired session. @returns whether the session was saved or ended */
   #settleNow(session: Session, timing?: WillTiming): boolean {
+    if (session.move !== undefined) return false;
     const { clock, peers } = this.#context;
     const nowMs = clock.nowMs();
     const { will } = session;
@@ -278,6 +290,7 @@ export class Sessions {
   }
 
   #save(session: Session): Error | undefined {
+    if (session.move === "arriving") return undefined;
     const { isStored: wasStored, clientId } = session;
     session.isStored = session.isKept || session.will !== undefined;
     if (session.isStored) return this.#context.journal.write(["session", session.toRow()]);
@@ -294,7 +307,43 @@ export class Sessions {
       this.#addSubscription(session, text, options, this.#context.store.maxPhysicalOffset);
     session.outbox?.add(subscription);
     subscription.update(options);
+    if (subscription.share?.inherited.size) {
+      this.#joinInherited(session, subscription);
+      return { subscription, change: ["session", session.toRow()] };
+    }
     return { subscription, change: ["subscribe", session.clientId, subscriptionRow(subscription)] };
+  }
+
+  /** Adds an inherited subscription; see `inherited.ts`. The caller saves the session. */
+  inherit(session: Session, text: string, options: SubscriptionOptions, position: number): Subscription {
+    const subscription = session.subscriptions.get(text) ??
+      this.#addSubscription(session, text, options, position);
+    subscription.update(options);
+    session.outbox?.add(subscription);
+    session.outbox?.wake();
+    return subscription;
+  }
+
+  /** Lets all members of a share receive what it has inherited. */
+  shareInherited({ members, inherited }: Share): void {
+    for (const member of members) {
+      const session = this.table.get(member.clientId)!;
+      if (inherited.values().every(({ text }) => session.subscriptions.has(text))) continue;
+      this.#joinInherited(session, member);
+      this.#save(session);
+    }
+  }
+
+  #joinInherited(session: Session, { share, options }: Subscription): void {
+    for (const { text, feed } of share!.inherited) this.inherit(session, text, options, feed.position);
+  }
+
+  /** Ends some of a session's inherited subscriptions. @returns whether there were any */
+  #endInherited(session: Session, isOver: (subscription: Subscription) => boolean): boolean {
+    const over = [...session.subscriptions.values()].filter((one) => isInherited(one.text) && isOver(one));
+    for (const subscription of over) this.#removeSubscription(session, subscription);
+    if (over.length > 0) session.patterns = undefined;
+    return over.length > 0;
   }
 
   #addSubscription(
@@ -314,14 +363,20 @@ export class Sessions {
   /** The change that the caller writes; undefined if there is no such subscription. */
   unsubscribe(session: Session, text: string): Change | undefined {
     const subscription = session.subscriptions.get(text);
-    if (subscription === undefined) return undefined;
+    if (subscription === undefined || isInherited(text)) return undefined;
+    const hadInherited = this.#endInherited(session, (one) => clientTextOf(one.text) === text);
+    this.#removeSubscription(session, subscription);
+    return hadInherited ? ["session", session.toRow()] : ["unsubscribe", session.clientId, text];
+  }
+
+  #removeSubscription(session: Session, subscription: Subscription): void {
+    const { text } = subscription;
     session.subscriptions.delete(text);
     session.subscriptionBytes -= subscriptionBytesOf(text);
     session.outbox?.remove(subscription);
     subscription.close();
     this.#context.counts.subscriptions--;
     this.#context.quotas.hold(session.username, "subscriptions", -1);
-    return ["unsubscribe", session.clientId, text];
   }
 
   /** Adds or changes a subscription to a share that is not here. The caller saves the session. */
@@ -368,41 +423,122 @@ export class Sessions {
   }
 
   /** Adds a session from the journal. @param sharedPositions see `Replay` */
-  restore(row: SessionRow, sharedPositions: ReadonlyMap<string, number>): void {
+  restore(row: SessionRow, sharedPositions: ReadonlyMap<string, number>): Session {
     const session = new Session(row.clientId);
     const nowMs = this.#context.clock.nowMs();
     session.username = row.username;
     session.keepAliveSeconds = row.keepAliveSeconds;
     session.will = row.will;
     session.connectedMs = row.connectedMs;
+    session.startedMs = row.startedMs;
     session.absentOwners = row.absentOwners;
     session.mayHaveOlder = row.mayHaveOlder === true;
     session.received = row.received?.length ? new Map(row.received) : undefined;
     session.isStored = true;
     session.wasInterrupted = row.offlineSinceMs === undefined;
-    for (const [text, position, qos, id, noLocal, retainAsPublished, sentEnd] of row.subscriptions) {
+    for (const one of row.subscriptions) {
+      const [text, position, , , , , sentEnd = 0, startOffset] = one;
       const { feed } = this.#addSubscription(
         session,
         text,
-        subscriptionOptions(sentEnd === undefined ? qos : 2, id, noLocal, retainAsPublished),
+        optionsOfRow(one),
         sharedPositions.get(text) ?? position,
       );
-      feed.sentEnd = sentEnd ?? 0;
+      feed.sentEnd = sentEnd;
+      feed.startOffset = startOffset ?? feed.startOffset;
     }
-    for (const [text, qos, id, retainAsPublished] of row.memberships ?? []) {
-      this.join(session, text, subscriptionOptions(qos, id, false, retainAsPublished));
-    }
-    for (const one of row.sending ?? []) {
-      session.inFlight ??= new Map();
-      session.inFlight.set(one[0], restoredDelivery(one, session.subscriptions, this.#context.turnMs.value));
-      this.#context.counts.unacknowledged++;
-    }
+    this.#restoreDeliveries(session, row);
     this.setExpiry(session, row.expirySeconds);
     for (const subscription of session.subscriptions.values()) subscription.update();
     this.#goOffline(session, row.offlineSinceMs ?? nowMs);
     this.table.set(row.clientId, session);
     this.#largeWills.note(session);
     this.#watchIfSoon(session, nowMs);
+    return session;
+  }
+
+  /** Adds a row's memberships and messages in flight. */
+  #restoreDeliveries(session: Session, row: SessionRow): void {
+    for (const [text, qos, id, retainAsPublished, firstMaster] of row.memberships ?? []) {
+      if (session.subscriptions.has(text) || session.memberships?.has(text)) continue;
+      const membership = this.join(session, text, subscriptionOptions(qos, id, false, retainAsPublished));
+      membership.firstMaster = firstMaster;
+      session.attach(membership, false);
+    }
+    for (const one of row.sending ?? []) {
+      session.inFlight ??= new Map();
+      session.inFlight.set(one[0], restoredDelivery(one, session.subscriptions, this.#context.turnMs.value));
+      this.#context.counts.unacknowledged++;
+    }
+  }
+
+  /** Lets stand-ins take an offline session's place in the shares here, so that it can move without them. */
+  leaveSharesToStandIns(session: Session): void {
+    if (isStandIn(session.clientId)) return;
+    for (const { text, share, options } of [...session.subscriptions.values()]) {
+      if (share === undefined || isInherited(text)) continue;
+      const clientId = standInIdOf(this.#context.settings().brokerName, session.clientId, text);
+      const { username, offlineSinceMs } = session;
+      const expirySeconds = Math.max(session.expirySeconds, MIN_STAND_IN_SECONDS);
+      const row = {
+        clientId,
+        username,
+        expirySeconds,
+        offlineSinceMs,
+        keepAliveSeconds: 0,
+        subscriptions: [],
+      };
+      if (session.isKept) {
+        const standIn = this.table.get(clientId) ?? this.restore(row, NO_POSITIONS);
+        this.subscribe(standIn, text, subscriptionOptions(options.qos, 0, false, false));
+        this.#save(standIn);
+      }
+      this.moveAway(session, text, options);
+    }
+  }
+
+  /** Holds an offline session for a move to another master. */
+  beginMove(session: Session, move: "leaving" | "yielding"): void {
+    session.setMove(move);
+    session.startedMs ??= session.connectedMs ?? 0;
+    for (const membership of session.memberships?.values() ?? []) {
+      membership.firstMaster ??= this.#context.settings().brokerName;
+    }
+    this.#save(session);
+  }
+
+  /** Adds a session of another master, without subscriptions. It is not stored before `adopt`. @throws MqttError */
+  expect(row: SessionRow): Session {
+    if (row.expirySeconds > 0) this.#requireRoomForKept();
+    this.requireMemory();
+    const session = this.restore({ ...row, subscriptions: [], sending: [], memberships: [] }, NO_POSITIONS);
+    session.isStored = false;
+    session.setMove("arriving");
+    return session;
+  }
+
+  /** Completes a session with the row that another master has sent, and saves it. */
+  adopt(session: Session, row: SessionRow): void {
+    if (session.move === "arriving" && session.wasInterrupted) {
+      this.#goOffline(session, this.#context.clock.nowMs());
+    }
+    session.setMove(undefined);
+    session.startedMs = row.startedMs;
+    this.#restoreDeliveries(session, row);
+    this.#save(session);
+    session.outbox?.wake();
+  }
+
+  /** Ends an offline session without its will, unless it has ended. */
+  discard(session: Session): void {
+    session.will = undefined;
+    if (this.table.get(session.clientId) === session) this.end(session);
+  }
+
+  /** Like `discard`, for a session that lives on elsewhere, and so stays a member of its shares. */
+  forget(session: Session): void {
+    session.memberships = undefined;
+    this.discard(session);
   }
 
   /** Called several times a second. */
@@ -428,6 +564,9 @@ export class Sessions {
         return;
       }
       this.#watchIfSoon(value, nowMs);
+      if (value.move === undefined && this.#endInherited(value, ({ feed }) => !mayLag(feed))) {
+        this.#save(value);
+      }
     }
   }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** LIST_MQTT_SESSIONS and KICK_MQTT_SESSION, which only rmq has. The responses are JSON. */
+/** Operators' requests about MQTT, which only rmq has. The responses are JSON. */
 import { bool, header, type HeaderOf, int, optional, text, withDefault } from "../header.ts";
 
 export const sessionsRequest = header({
@@ -18,6 +18,18 @@ export const kickRequest = header({
   discard: withDefault(bool, false),
 });
 
+export const moveRequest = header({
+  /** "start", "stop", or "status". */
+  action: withDefault(text, "status"),
+  /** The masters that get the sessions, separated by `;`. */
+  takers: withDefault(text, ""),
+  /** All sets of the cluster, also absent ones, separated by `;`. */
+  sets: withDefault(text, ""),
+});
+
+export const copiesRequest = header({ master: text });
+
+export type MoveRequest = HeaderOf<typeof moveRequest>;
 export type SessionsRequest = HeaderOf<typeof sessionsRequest>;
 export type KickRequest = HeaderOf<typeof kickRequest>;
 
@@ -42,4 +54,20 @@ export interface MqttSessionList {
   /** The topic of the request. Older brokers ignore it, and leave this out. */
   readonly topic?: string | undefined;
   readonly sessions: readonly MqttSessionInfo[];
+}
+
+export interface MqttMoveStatus {
+  readonly isRunning: boolean;
+  readonly movedCount: number;
+  readonly remainingCount: number;
+  /** Why the last move has stopped. */
+  readonly problem: string | null;
+}
+
+/** What a broker has copied from a master, which may be itself. */
+export interface MqttCopies {
+  /** Whether its subscribers lack messages of that master. */
+  readonly isBehind: boolean;
+  /** All of its retained messages; 0 if it has not caught up with that master. */
+  readonly retainedCount: number;
 }

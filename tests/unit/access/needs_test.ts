@@ -147,6 +147,8 @@ test("each request to a broker needs the rights on all that it names", () => {
       "REPORT_REFUSED_SENDS GET_RETAINED_SEGMENTS ASK_MQTT_MASTER COMMIT_JMS_TRANSACTION FIND_JMS_CONSUMED AUTO_CREATE_TOPIC",
       "super",
     ],
+    ["MOVE_MQTT_SESSIONS", "Update Cluster:c"],
+    ["GET_MQTT_COPIES", "Get Cluster:c"],
     ["EXCHANGE_BROKER_HA_INFO DISCONNECT_CLIENTS CUT_OVER_MIRROR", "Update Cluster:c"],
     ["GET_QUOTAS GET_ALL_CONSUMER_OFFSET GET_MIRRORS", "Get Cluster:c"],
     ["GET_QUOTAS GET_ALL_TOPIC_CONFIG", "Get Cluster:c, Get Cluster:c?", { [PARTIAL_FIELD]: "true" }],

@@ -18,11 +18,11 @@ async function heal(network: Network, masters: readonly Member[]): Promise<void>
 }
 
 /** The device has a kept session on `a`, which collects "before", and then begins one on `b` across the partition. */
-async function splitSession(network: Network, qos: 1 | 2 = 1) {
+async function splitSession(network: Network, qos: 1 | 2 = 1, ...olderFilters: string[]) {
   const [a, b] = [await network.add("a"), await network.add("b")];
   const publisher = await connect(b, "p");
   const first = await connect(a, "device", KEPT);
-  await first.subscribe("t", { qos });
+  for (const filter of ["t", ...olderFilters]) await first.subscribe(filter, { qos });
   await first.disconnect();
   await publisher.publish("t", "before");
   network.isolate(a);
@@ -135,15 +135,46 @@ const REASONS_TO_STAY: Record<string, [qos: 1 | 2, change: (device: Client) => u
 };
 
 for (const [reason, [qos, change]] of Object.entries(REASONS_TO_STAY)) {
-  networkTest(`a provisional session with ${reason} ends the older one`, NO_WAIT, async (network) => {
+  networkTest(`a provisional session with ${reason} gets the older backlog`, NO_WAIT, async (network) => {
     const { a, b, publisher, device } = await splitSession(network, qos);
     await change(device);
+    await publisher.publishOnce("t", "meanwhile");
+    await device.received(1);
     await heal(network, [a, b]);
     await untilOneSession(a, b);
     await publisher.publish("t", "after");
-    assert.deepEqual(await device.received(1), ["after"]);
+    assert.deepEqual(await device.received(4), ["meanwhile", "before", "between", "after"]);
   });
 }
+
+networkTest(
+  "a merge after a restart repeats no QoS 2, and adds the older filters",
+  NO_WAIT,
+  async (network) => {
+    const { a, b, publisher, device } = await splitSession(network, 2, "old");
+    await publisher.publishOnce("t", "meanwhile");
+    await publisher.publish("old", "for the old filter");
+    await device.received(1);
+    await device.ping();
+    await until(() => metric(b, "unacknowledged_messages") === 0);
+    await network.restart(b);
+    const returned = await connect(b, "device", KEPT);
+    await heal(network, [a, b]);
+    await untilOneSession(a, b);
+    await returned.publish("old", "after");
+    assert.deepEqual(await returned.received(4), ["before", "between", "for the old filter", "after"]);
+  },
+);
+
+networkTest("a clean start ends the older session with its backlog", NO_WAIT, async (network) => {
+  const { a, b, publisher } = await splitSession(network);
+  const device = await connect(b, "device", { ...KEPT, clean: true });
+  await device.subscribe("t");
+  await heal(network, [a, b]);
+  await untilOneSession(a, b);
+  await publisher.publish("t", "after");
+  assert.deepEqual(await device.received(1), ["after"]);
+});
 
 /** The device leaves its connection to `a` behind, and retains "moved" on `b`. */
 async function movedDevice(network: Network, withWill: ReturnType<typeof will>) {

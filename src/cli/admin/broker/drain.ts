@@ -10,6 +10,7 @@ import { confirm } from "../../command/confirm.ts";
 import {
   applyDrain,
   applyResume,
+  moveMqttSessions,
   onlineMqttClientCount,
   previewDrain,
   previewResume,
@@ -24,6 +25,10 @@ const drainOptions = {
       "connected), then list what only this set has",
   },
   "wait-time": { value: "TIME", help: "Wait at most this long, such as 10m (default: no limit)" },
+  "move-sessions": {
+    help:
+      "Move MQTT sessions and their backlogs to the other masters, and\ntake no new ones until a resume or a restart",
+  },
 } as const;
 
 export const drainCommand = adminCommand({
@@ -40,8 +45,10 @@ export const drainCommand = adminCommand({
   examples: [
     ["broker drain broker-a", "Stop new messages to broker-a"],
     ["broker drain broker-a --wait && rmq shutdown broker", "Stop the broker once it is drained"],
+    ["broker drain broker-b --move-sessions --wait", "Prepare the removal of a set"],
   ],
-  json: `{"broker", "nameServers": [{"address", "topics"}], "isEmpty", "remaining", "failures"}`,
+  json:
+    `{"broker", "nameServers": [{"address", "topics"}], "movedSessions", "isEmpty", "remaining", "failures"}`,
   run: drain,
 });
 
@@ -57,15 +64,34 @@ async function drain(context: Context<typeof drainOptions>): Promise<number> {
       await out.line(`${address}: ${counted(topics, "topic")} of ${master.name} can no longer be written.`);
     }
   }
+  const movedSessions = given["move-sessions"] ? await moveWithProgress(context, master) : null;
   if (isWaiting) await warnOfMqttClients(context, master);
   const isEmpty = isWaiting ? await waitWithProgress(context, master, waitMs) : null;
   const remaining = isEmpty ? await remainingOn(cluster, master) : null;
   if (out.isJson) {
     const nameServers = answers.map(([address, topics]) => ({ address, topics }));
-    await out.json({ broker: master.name, nameServers, isEmpty, remaining, failures: cluster.failures });
+    await out.json({
+      broker: master.name,
+      nameServers,
+      movedSessions,
+      isEmpty,
+      remaining,
+      failures: cluster.failures,
+    });
   } else if (remaining !== null) await out.line(verdictOf(master, remaining));
   if (isEmpty === false) surroundings.complain(`rmq broker drain: ${master.name} is not empty yet.\n`);
   return isEmpty === false ? 1 : 0;
+}
+
+async function moveWithProgress(
+  { cluster, surroundings, out }: Context<typeof drainOptions>,
+  master: Broker,
+): Promise<number> {
+  const count = await moveMqttSessions(cluster, master, surroundings.stopRequested, (remainingCount) => {
+    surroundings.showProgress?.(`${master.name}: ${counted(remainingCount, "MQTT session")} to move`);
+  }).finally(() => surroundings.showProgress?.(""));
+  if (!out.isJson) await out.line(`Moved ${counted(count, "MQTT session")} to other masters.`);
+  return count;
 }
 
 /** A broker can be stopped whatever it holds, so a failure here does not fail the drain. */
@@ -87,8 +113,8 @@ async function warnOfMqttClients(
   const count = await onlineMqttClientCount(master);
   if (count === 0) return;
   surroundings.complain(
-    `rmq broker drain: ${master.name} has ${counted(count, "MQTT client")}, which a drain does not move; ` +
-      "they can publish until the broker stops.\n",
+    `rmq broker drain: ${master.name} has ${counted(count, "MQTT client")}, which a drain does not move ` +
+      "without --move-sessions; they can publish until the broker stops.\n",
   );
 }
 

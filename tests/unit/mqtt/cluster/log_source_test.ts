@@ -180,7 +180,12 @@ function newAnswers(state?: object) {
   const host = state &&
     {
       address: "b:1883",
-      state: async () => ({ ...broker, peers: { all: [], onAskedBy() {}, catchUp() {} }, ...state }),
+      state: async () => ({
+        ...broker,
+        peers: { all: [], onAskedBy() {}, catchUp() {} },
+        departures: {},
+        ...state,
+      }),
     };
   const answers = new PeerAnswers(broker as never, run, host as never);
   const ask = async (question: object) => {

@@ -49,7 +49,7 @@ function newOwners() {
     setAbsentOwners: (session: object, absentOwners: string[]) => Object.assign(session, { absentOwners }),
     awaitReturn: ({ isGone }: { isGone?: boolean }) => !isGone,
   };
-  const shares = new Map<string, { text: string; isMoving?: boolean }>();
+  const shares = new Map<string, { text: string; moving: Set<object>; isMoving?: boolean }>();
   const restoration = { restore(_clientId: string) {} };
   const context = { clock, settings: settingsOf(), sessions, shares, restoration };
   const provisionalSessions = new ProvisionalSessions(context as never);
@@ -193,13 +193,17 @@ test("an expired session is here only until its will is published, and a share o
     [{ expiresAtMs: nowMs + 1 }, { expiresAtMs: nowMs }, { expiresAtMs: nowMs, will: {} }].map(isHere),
     [true, false, true],
   );
-  shares.set("s", { text: "s" }).set("t", { text: "t", isMoving: true });
+  shares.set("s", { text: "s", moving: new Set() }).set("t", {
+    text: "t",
+    moving: new Set(),
+    isMoving: true,
+  });
   assert.deepEqual(["s", "t", "x"].map((text) => owners.isHere(`share ${text}`)), [true, false, false]);
 });
 
 test("a master that returns is asked about all but stand-ins, a thousand at a time", async () => {
   const { owners, a, c, shares, add, taken } = newOwners();
-  shares.set("s", { text: "s" });
+  shares.set("s", { text: "s", moving: new Set() });
   for (let count = 0; count < 1001; count++) add({}, `device ${count}`);
   add({}, "$member/x");
   a.answers.compare = ["share s", "session device 7"];
@@ -324,7 +328,7 @@ test("another master's clients are its list and those noted since it was asked f
 
 test("a provisional session is settled before any comparison, whichever master asks", async () => {
   const { owners, provisionalSessions, a, add, shares, taken } = newOwners();
-  shares.set("y", { text: "y" });
+  shares.set("y", { text: "y", moving: new Set() });
   const comparisons = [
     () => owners.onReached(a as never),
     () => owners.compare([["share y", -1, null], [KEY, 0, null], ["session z", 0, null]], "a"),
@@ -392,7 +396,7 @@ test("a key is sought until the last of its searches has ended, and the list of 
 
 test("a share that is here is found without a comparison, and a search that was given way to ends", async () => {
   const { owners, a, shares, find, taken } = newOwners();
-  shares.set("s", { text: "s" });
+  shares.set("s", { text: "s", moving: new Set() });
   assert.deepEqual([await find("share s"), taken()], [[undefined, "", undefined], []]);
   const answers: Ownership[] = ["seeks", "none"];
   a.find = async () => (answers.length === 2 && owners.ownershipOf(KEY, "a"), answers.shift());

@@ -28,6 +28,8 @@ function newMoves(...members: [clientId: string, secondsLeft?: number][]) {
   const share = {
     text: TEXT,
     isConnected: false,
+    moving: new Set(),
+    inherited: new Set(),
     /** `position` is the offset of its first unfinished message. */
     feed: { unread: { count: 1 }, position: 102 },
     members: new Set(

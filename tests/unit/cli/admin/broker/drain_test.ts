@@ -20,10 +20,19 @@ mastersTest("a drain names what only the set has", [], async ({ set, b }) => {
     "it has keys of the compacted topic keys",
     "1 messages of the topic audit are to be kept for 365d",
     "no group has read 1 messages of the topic unread",
-    "it has 1 MQTT sessions",
+    "it has 1 MQTT sessions; run `rmq broker drain broker-b --move-sessions`",
   ]);
   assert.match(
     await rmq.ok(...DRAIN),
     /broker-b is idle: it can be stopped, but must not be removed:\n {2}it has keys/,
   );
+});
+
+mastersTest("a drain names the retained MQTT messages that no other set has", [], async ({ set, a, b }) => {
+  await a.stop();
+  await a.start({}, "mqttMaxRetainedMessages=1");
+  const publisher = await connect(b, "p");
+  for (const topic of ["t/1", "t/2", "t/3"]) await publisher.publish(topic, "x", { retain: true });
+  const { remaining } = await new Rmq(set.nameServer.address).json(...DRAIN, "--move-sessions");
+  assert.equal(remaining.at(-1), "no other set has 2 of its retained MQTT messages");
 });
