@@ -129,6 +129,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       modeOf: (topic, group) => parts.pop.modes.get(topic, group),
     }),
     ...consumerOffsetHandlers({
+      standsBy: (group, ...reader) => parts.clients.consumerGroup(group)?.standbyOf(...reader) !== undefined,
       offsets: parts.offsets,
       resets: parts.resets,
       former: new FormerOffsets(parts),

@@ -200,7 +200,7 @@ export function openOperations(parts: BrokerParts): Operations {
       statistics,
       clock,
       settings,
-      online: (group) => clients.consumerGroup(group),
+      clients,
       parseSubscription: Subscription.parse,
       filterOf: (group, topic, subscription) => filters.filterOf(group, topic, subscription),
     }),

@@ -21,7 +21,7 @@ export function keepsFirstRoute({ head }: GrpcCall): boolean {
   return languageIn(head) === "NODE_JS";
 }
 
-/** The Rust client has a telemetry stream only to its endpoint, which must relay other masters' transaction checks. */
+/** The Rust client has a telemetry stream only to its endpoint, which must register it with the other masters. */
 export function hasOneStream(language: string): boolean {
   return language === "RUST";
 }

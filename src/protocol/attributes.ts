@@ -8,6 +8,7 @@ import { MIRROR_CLOSED, MIRROR_FOLLOWS } from "./bodies/mirror.ts";
 import type { TopicConfig } from "./bodies/topic_config.ts";
 import { DELIVERIES, DELIVERY, MEMBER_TIMEOUT, MEMBER_TIMEOUT_RANGE, memberTimeoutMs } from "./broadcast.ts";
 import { DEDUP_WINDOW, DEDUP_WINDOW_RANGE, dedupWindowMs } from "./dedup.ts";
+import { DEPLOY_GUARD } from "./deploy_guard.ts";
 import {
   CONCERNS,
   DEFAULT_MAX_FAILURES_PERCENT,
@@ -250,6 +251,26 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
         return ms === 0 ? "first" : ms ? new Date(ms).toISOString() : undefined;
       },
       summary: (start) => [`starts new topics at ${start}`, `新主题从 ${start} 开始`],
+    },
+  }],
+  [DEPLOY_GUARD, {
+    changeable: true,
+    problem: oneOf(["on", "off"]),
+    setting: {
+      option: "deploy-guard",
+      placeholder: "on|off",
+      help:
+        "Keep members that subscribe differently, or share a client id,\nfrom skipping or repeating messages (default on)",
+      label: ["Deploy guard", "发布保护"],
+      choices: [
+        ["on", ["on: skip only what no member wants", "on：只跳过所有成员都不需要的消息"]],
+        ["off", ["off: members may skip each other's messages", "off：成员可能跳过彼此的消息"]],
+      ],
+      isRare: true,
+      defaultText: "on",
+      takes: "on or off",
+      parse: (text) => text === "on" || text === "off" ? text : undefined,
+      summary: (state) => [`deploy guard ${state}`, `发布保护 ${state}`],
     },
   }],
   [MAX_DELAY, {

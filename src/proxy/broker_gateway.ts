@@ -71,7 +71,7 @@ export class BrokerGateway {
     return {
       ...own,
       heartbeat(identity, heartbeat) {
-        const needsRelay = hasOneStream(identity.language) && heartbeat.producerGroups.length > 0;
+        const needsRelay = hasOneStream(identity.language);
         return needsRelay ? heartbeatEverywhere(identity, heartbeat) : own.heartbeat(identity, heartbeat);
       },
       // A simple consumer's receive takes messages from any master.

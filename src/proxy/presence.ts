@@ -19,10 +19,11 @@ import type { OutgoingRequest, Response } from "../remoting/command.ts";
 import type { Connection } from "../remoting/connection.ts";
 import type { Handler, Request } from "../remoting/request.ts";
 import type { ClusterMetadata } from "./cluster_metadata.ts";
+import { MergedSubscriptions } from "./merged_subscriptions.ts";
 import { Groups, type Registrations } from "./registrations.ts";
 
 const HEARTBEAT_MS = 5000;
-/** Gathers the changes of clients that connect together. */
+/** Gathers the changes of clients that connect together. The first is told at once: it may bring a new filter. */
 const CHANGE_DELAY_MS = 100;
 /** As brokers do, drop a client that has sent no heartbeat for this long. */
 const EXPIRY_MS = 120_000;
@@ -39,12 +40,16 @@ export class Presence {
   readonly #registrations: Registrations;
   readonly #metadata: ClusterMetadata;
   readonly #clients = new Map<Connection, Client>();
+  readonly #merged: MergedSubscriptions;
   #timer: Timer | undefined;
   #isChanged = false;
+  /** When brokers were last told of a change. */
+  #toldMs = -Infinity;
   #isStopped = false;
 
   constructor(clock: Clock, registrations: Registrations, metadata: ClusterMetadata) {
     this.#clock = clock;
+    this.#merged = new MergedSubscriptions(clock);
     this.#registrations = registrations;
     this.#metadata = metadata;
     this.#schedule(HEARTBEAT_MS);
@@ -58,8 +63,22 @@ export class Presence {
     const before = this.#clients.get(connection);
     const heardMs = this.#clock.monotonicMs();
     this.#clients.set(connection, { ...identity, producerGroups, consumers, heardMs });
-    if (before === undefined) connection.onClose(() => this.#clients.delete(connection) && this.#onChange());
-    if (before?.producerGroups.length !== producerGroups.length) this.#onChange();
+    for (const consumer of consumers) this.#merged.onConnected(identity.clientId, consumer);
+    if (before === undefined) connection.onClose(() => this.#remove(connection));
+    if (before?.producerGroups.length !== producerGroups.length || before.consumers[0] !== consumers[0]) {
+      this.#onChange();
+    }
+  }
+
+  #remove(connection: Connection): void {
+    const client = this.#clients.get(connection);
+    if (client === undefined) return;
+    this.#clients.delete(connection);
+    // A client that shuts down leaves before its stream closes.
+    if (connection.closed) {
+      client.consumers.forEach((one) => this.#merged.onDisconnected(client.clientId, one));
+    }
+    this.#onChange();
   }
 
   /** The producers behind this proxy, once for each of their topics. */
@@ -127,7 +146,9 @@ export class Presence {
   }
 
   #onChange(): void {
-    if (!this.#isChanged) this.#schedule(CHANGE_DELAY_MS);
+    if (!this.#isChanged) {
+      this.#schedule(Math.max(0, this.#toldMs + CHANGE_DELAY_MS - this.#clock.monotonicMs()));
+    }
     this.#isChanged = true;
   }
 
@@ -137,6 +158,7 @@ export class Presence {
   }
 
   #tellBrokers(): void {
+    if (this.#isChanged) this.#toldMs = this.#clock.monotonicMs();
     this.#isChanged = false;
     this.#schedule(HEARTBEAT_MS);
     void this.#registrations.update(this.#groupsByBroker());
@@ -156,22 +178,20 @@ export class Presence {
       );
     };
     const receivers = this.#broadcastReceivers();
-    for (const [connection, { producerGroups, consumers, heardMs }] of this.#clients) {
+    for (const [connection, { producerGroups, heardMs }] of this.#clients) {
       if (this.#clock.monotonicMs() - heardMs > EXPIRY_MS) connection.close();
       for (const group of producerGroups) {
         // A gRPC producer's groups are its topics. Every master has the topic for self-tests.
         const topic = group === TOPICLESS_PRODUCERS ? SystemTopic.SELF_TEST : group;
         for (const { producers } of groupsAt(topic)) producers.add(group);
       }
-      for (const consumer of consumers) {
-        for (const { topic } of consumer.subscriptionDataSet) {
-          for (const groups of groupsAt(topic, consumer.groupName)) {
-            groups.consumers.set(consumer.groupName, {
-              ...consumer,
-              receivers: receivers.get(consumer.groupName),
-            });
-          }
-        }
+    }
+    for (
+      const consumer of this.#merged.merge([...this.#clients.values()].flatMap(({ consumers }) => consumers))
+    ) {
+      const { groupName, subscriptionDataSet } = consumer;
+      for (const groups of subscriptionDataSet.flatMap(({ topic }) => groupsAt(topic, groupName))) {
+        groups.consumers.set(groupName, { ...consumer, receivers: receivers.get(groupName) });
       }
     }
     return byBroker;

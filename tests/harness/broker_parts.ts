@@ -226,7 +226,7 @@ export class BrokerParts {
           statistics,
           clock,
           settings: now,
-          online: (group) => clients.consumerGroup(group),
+          clients,
           parseSubscription: Subscription.parse,
           filterOf: (group, topic, subscription) => filters.filterOf(group, topic, subscription),
         })),

@@ -19,14 +19,17 @@ import type {
   ConsumeType,
   MessageModel,
 } from "../../protocol/bodies/heartbeat.ts";
-import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
-import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import { Subscription } from "../filter/subscription.ts";
+import type { Subscription } from "../filter/subscription.ts";
+import type { GroupSubscriptions } from "./group_subscriptions.ts";
+import { QueueOwners } from "./queue_owners.ts";
+import { SharedIds, type Standby } from "./shared_ids.ts";
+import { SkippedMessages } from "./skipped_messages.ts";
+import { SubscriptionTable } from "./subscription_table.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -38,6 +41,8 @@ const NOTICES_PER_MS = 4;
 export interface ClientsOptions {
   readonly clock: Clock;
   readonly settings: () => ClientsSettings;
+  /** See `hasDeployGuard`. By default, every group has it. */
+  readonly hasGuard?: (group: string) => boolean;
 }
 
 export type ClientsSettings = Pick<BrokerSettings, "clientExpiryMs" | "notifyConsumerIdsChanged">;
@@ -69,7 +74,17 @@ export interface OnlineGroup {
   readonly isActive: boolean;
   /** The array stays the same until the membership changes, so it can key a cache. */
   readonly members: readonly GroupMember[];
-  /** The subscriptions, by topic. */
+  /** What each member subscribes to. */
+  readonly wanted: GroupSubscriptions;
+  /** Whether members share messages, and the broker protects them from each other. */
+  readonly isGuarded: boolean;
+  /** The members that take queues: of one topic, or of all. Like `members`, it can key a cache. */
+  queueOwners(topic?: string): readonly GroupMember[];
+  /** Notes a pull or commit. Defined if another member with the same client id gets the topic's messages. */
+  standbyOf(connectionId: number, topic: string): Standby | undefined;
+  /** The members that stand by for another process with their client id. */
+  duplicates(): readonly GroupMember[];
+  /** See `GroupSubscriptions.latest`. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   subscription(topic: string): Subscription | undefined;
   hasConnection(connectionId: number): boolean;
@@ -97,6 +112,9 @@ export interface ConsumerRegistration {
 
 export class Clients {
   readonly largeHeartbeats = new StepQueue();
+  readonly wanted: SubscriptionTable;
+  readonly skipped: SkippedMessages;
+  readonly hasGuard: (group: string) => boolean;
   readonly #options: ClientsOptions;
   readonly #producers = new Map<string, MemberTable>();
   readonly #consumers = new Map<string, ConsumerGroup>();
@@ -109,6 +127,14 @@ export class Clients {
 
   constructor(options: ClientsOptions) {
     this.#options = options;
+    this.hasGuard = options.hasGuard ?? (() => true);
+    this.wanted = new SubscriptionTable(options.clock, this.hasGuard);
+    this.skipped = new SkippedMessages(options.clock);
+  }
+
+  /** See `OnlineGroup.isGuarded`. */
+  isGuarded(group: string): boolean {
+    return !this.#consumers.get(group)?.isBroadcast && this.hasGuard(group);
   }
 
   /** @throws ResponseError when the connection is in too many groups */
@@ -138,19 +164,18 @@ export class Clients {
     addGroup(groups, groups.consumers, data.groupName);
     let group = this.#consumers.get(data.groupName);
     if (group === undefined) {
-      group = new ConsumerGroup(data);
+      group = new ConsumerGroup(data, this, this.#options.clock);
       this.#consumers.set(data.groupName, group);
     }
     group.setTraits(data);
-    const hasJoined = group.table.put(client, this.#options.clock) === undefined;
+    const hasJoined = group.put(client);
     if (hasJoined) logJoined("consumer", data.groupName, client);
-    if (!keepsSubscriptions) group.noteSubscriptions(client.connection, data.subscriptionDataSet);
-    const hasChanged = !keepsSubscriptions && group.mergeSubscriptions(data.subscriptionDataSet);
+    const hasChanged = !keepsSubscriptions && group.subscribe(client, data);
     if ((hasJoined || hasChanged) && registration.notifies) this.#notifyMembers(group);
     if (fingerprint === undefined) return false;
     const isNewFingerprint = group.mergeFingerprint(fingerprint, keepsSubscriptions);
-    // Keep asking: the first member asked may have left or missed the response.
-    return isNewFingerprint || (keepsSubscriptions && group.subscriptions.size === 0);
+    // Keep asking: the member may have missed the response.
+    return isNewFingerprint || group.wanted.of(client.connection.id) === undefined;
   }
 
   unregisterProducer(group: string, connection: Connection): void {
@@ -161,7 +186,7 @@ export class Clients {
   /** @param notifies whether the group wants membership notifications */
   unregisterConsumer(group: string, connection: Connection, notifies: boolean): void {
     this.#connections.get(connection.id)?.consumers.delete(group);
-    this.#removeConsumer(group, connection.id, notifies);
+    this.#removeConsumer(group, connection, notifies);
   }
 
   /** Undefined if the group has no members. */
@@ -252,6 +277,8 @@ export class Clients {
       for (const member of table.silentSince(expiredMs)) this.#expire(group, member, "consumer");
       yield;
     }
+    yield* this.wanted.removeExpired((group) => this.#consumers.has(group));
+    this.skipped.removeExpired();
   }
 
   #expire(group: string, member: GroupMember, role: "producer" | "consumer"): void {
@@ -283,7 +310,7 @@ export class Clients {
     if (groups === undefined) return;
     this.#connections.delete(connection.id);
     for (const group of groups.producers) this.#removeProducer(group, connection.id);
-    for (const group of groups.consumers) this.#removeConsumer(group, connection.id, true);
+    for (const group of groups.consumers) this.#removeConsumer(group, connection, true);
   }
 
   #removeProducer(group: string, connectionId: number): void {
@@ -304,11 +331,14 @@ export class Clients {
     this.#producersById.delete(clientId);
   }
 
-  #removeConsumer(name: string, connectionId: number, notifies: boolean): void {
+  #removeConsumer(name: string, connection: Connection, notifies: boolean): void {
     const group = this.#consumers.get(name);
-    const member = group?.table.remove(connectionId);
+    const member = group?.remove(connection);
     if (group === undefined || member === undefined) return;
-    if (group.table.isEmpty) this.#consumers.delete(name);
+    if (group.table.isEmpty) {
+      this.#consumers.delete(name);
+      this.wanted.close(name);
+    }
     logLeft("consumer", name, member);
     if (notifies) this.#notifyMembers(group);
   }
@@ -439,18 +469,26 @@ class ConsumerGroup implements OnlineGroup {
   /** No notification is sent before this time; `notice` is the deferred one. */
   quietUntilMs = 0;
   notice: Timer | undefined;
-  readonly subscriptions = new Map<string, Subscription>();
+  readonly wanted: GroupSubscriptions;
+  readonly subscriptions: ReadonlyMap<string, Subscription>;
   consumeType: ConsumeType;
   messageModel: MessageModel;
   consumeFromWhere: ConsumeFromWhere;
   /** Broadcast offset resets by queue, with the clients not yet informed. */
   readonly #moves = new Map<string, { readonly offset: number; readonly uninformed: WeakSet<Connection> }>();
   #fingerprint: number | undefined;
-  readonly #subscriptionTexts = new WeakMap<Connection, string>();
-  #lastSubscriptionText = "";
+  readonly #clients: Clients;
+  readonly #clock: Clock;
+  readonly #sharedIds: SharedIds;
+  #owners: QueueOwners<GroupMember> | undefined;
 
-  constructor(data: ConsumerData) {
+  constructor(data: ConsumerData, clients: Clients, clock: Clock) {
     this.name = data.groupName;
+    this.#clients = clients;
+    this.#clock = clock;
+    this.wanted = clients.wanted.open(this.name);
+    this.subscriptions = this.wanted.latest;
+    this.#sharedIds = new SharedIds(this.name, this.wanted, clock);
     this.consumeType = data.consumeType;
     this.messageModel = data.messageModel;
     this.consumeFromWhere = data.consumeFromWhere;
@@ -493,23 +531,55 @@ class ConsumerGroup implements OnlineGroup {
     return move?.uninformed.delete(client) && move.offset !== queueOffset ? move.offset : undefined;
   }
 
-  noteSubscriptions(connection: Connection, wanted: readonly SubscriptionData[]): void {
-    const text = wanted.filter(({ topic }) => !isRetryTopic(topic))
-      .map(({ topic, subString, tagsSet }) =>
-        `${topic}:${[...tagsSet].sort().join("||") || subString || "*"}`
-      )
-      .sort().join(", ");
-    // Members that agree share one string.
-    if (text !== this.#lastSubscriptionText) this.#lastSubscriptionText = text;
-    this.#subscriptionTexts.set(connection, this.#lastSubscriptionText);
+  /** Adds a member or records its heartbeat. @returns whether its connection is new to the group */
+  put(client: ClientIdentity): boolean {
+    const before = this.table.put(client, this.#clock);
+    if (before?.clientId !== client.clientId) this.#sharedIds.remove(client.connection.id);
+    return before === undefined;
+  }
+
+  /** @returns whether the members must rebalance */
+  subscribe({ connection, clientId }: ClientIdentity, { subscriptionDataSet }: ConsumerData): boolean {
+    const hasChanged = this.wanted.put(connection.id, clientId, subscriptionDataSet);
+    if (hasChanged) this.#owners = undefined;
+    return hasChanged;
+  }
+
+  remove({ id, closed }: Connection): GroupMember | undefined {
+    const member = this.table.remove(id);
+    if (member === undefined) return undefined;
+    this.#sharedIds.remove(id);
+    this.wanted.remove(id, closed && this.#clients.hasGuard(this.name) ? member.clientId : undefined);
+    return member;
+  }
+
+  get isGuarded(): boolean {
+    return this.#clients.isGuarded(this.name);
+  }
+
+  queueOwners(topic?: string): readonly GroupMember[] {
+    const { members, wanted } = this;
+    if (!wanted.isMixed || !this.isGuarded) return members;
+    if (this.#owners?.members !== members) this.#owners = new QueueOwners(members, wanted);
+    return topic === undefined
+      ? this.#owners.ofAllTopics(this.#clock.monotonicMs())
+      : this.#owners.ofTopic(topic);
+  }
+
+  standbyOf(connectionId: number, topic: string): Standby | undefined {
+    const member = this.table.get(connectionId);
+    const isShared = member !== undefined && this.#sharedIds.noteRead(member) && this.isGuarded;
+    return isShared ? this.#sharedIds.standbyOf(connectionId, topic) : undefined;
+  }
+
+  duplicates(): readonly GroupMember[] {
+    return this.isGuarded
+      ? this.members.filter(({ connection }) => this.#sharedIds.isDuplicate(connection.id))
+      : [];
   }
 
   differingSubscriptions(): readonly [string, string] | undefined {
-    if (this.isBroadcast) return undefined;
-    const [one, other] = new Set(
-      this.members.flatMap(({ connection }) => this.#subscriptionTexts.get(connection) || []),
-    );
-    return other === undefined ? undefined : [one, other];
+    return this.isBroadcast ? undefined : this.wanted.differing();
   }
 
   /** The last heartbeat of any member decides. */
@@ -517,36 +587,6 @@ class ConsumerGroup implements OnlineGroup {
     this.consumeType = data.consumeType;
     this.messageModel = data.messageModel;
     this.consumeFromWhere = data.consumeFromWhere;
-  }
-
-  /**
-   * Adds new topics and newer versions, and drops unlisted topics. Returns whether the set of topics changed.
-   * As in Apache, members that disagree overwrite each other's subscriptions. [RMQ ConsumerGroupInfo]
-   */
-  mergeSubscriptions(wanted: readonly SubscriptionData[]): boolean {
-    let hasChanged = false;
-    const topics = new Set<string>();
-    for (const data of wanted) {
-      topics.add(data.topic);
-      const known = this.subscriptions.get(data.topic);
-      if (known !== undefined && data.subVersion <= known.subVersion) continue;
-      this.subscriptions.set(data.topic, new Subscription(data));
-      if (known === undefined) {
-        hasChanged = true;
-        logger.info("{group} subscribes to {topic}: {expression}", {
-          group: this.name,
-          topic: data.topic,
-          expression: data.subString.slice(0, 256),
-        });
-      }
-    }
-    for (const topic of this.subscriptions.keys()) {
-      if (topics.has(topic)) continue;
-      this.subscriptions.delete(topic);
-      hasChanged = true;
-      logger.warn("{group} no longer subscribes to {topic}", { group: this.name, topic });
-    }
-    return hasChanged;
   }
 
   /**

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * GET_CONSUMER_LIST_BY_GROUP: the members of a group. [RMQ ConsumerManageProcessor.getConsumerListByGroup]
+ * GET_CONSUMER_LIST_BY_GROUP: the members that share the queues of a group.
+ * [RMQ ConsumerManageProcessor.getConsumerListByGroup]
  */
 import { encodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
@@ -25,7 +26,7 @@ export function groupMembersHandlers({ clients }: GroupMembersOptions): [number,
 /** An empty group is an error, because an empty list would make clients release all their queues. */
 function handleGetMembers(clients: GroupMembersOptions["clients"], request: Request): Response {
   const { consumerGroup } = consumerListRequest.decode(request.fields);
-  const members = clients.consumerGroup(consumerGroup)?.members ?? [];
+  const members = clients.consumerGroup(consumerGroup)?.queueOwners() ?? [];
   if (members.length === 0) {
     throw new ResponseError(
       ResponseCode.SYSTEM_ERROR,

@@ -40,7 +40,7 @@ export type HeartbeatSettings =
 
 /** Bounds on the memory that one heartbeat can claim, far above what any client sends. */
 const MAX_GROUPS = 4096;
-const MAX_SUBSCRIPTIONS_PER_GROUP = 4096;
+export const MAX_SUBSCRIPTIONS_PER_GROUP = 4096;
 const MAX_TAGS = 4096;
 const MAX_NAME_LENGTH = 255;
 const MAX_CLIENT_ID_LENGTH = 1024;

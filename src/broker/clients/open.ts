@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join } from "node:path";
+import { hasDeployGuard } from "../../protocol/deploy_guard.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { JsonFile } from "../state/json_file.ts";
 import { ConsumerFilters } from "../filter/consumer_filters.ts";
 import type { BrokerContext } from "../context.ts";
+import type { Groups } from "../groups/groups.ts";
 import { Clients } from "./clients.ts";
 import { startHousekeeping } from "./housekeeping.ts";
 import { QueueLocks } from "./queue_locks.ts";
@@ -12,9 +14,10 @@ import { QueueLocks } from "./queue_locks.ts";
 export function openClients(
   context: BrokerContext,
   store: MessageStore,
+  groups?: Pick<Groups, "get">,
 ): { clients: Clients; locks: QueueLocks; filters: ConsumerFilters } {
   const { files, clock, settings, onStop } = context;
-  const clients = new Clients(context);
+  const clients = new Clients({ clock, settings, hasGuard: (group) => hasDeployGuard(groups?.get(group)) });
   const locksPath = join(settings().storeDirectory, "rmq", "queue_locks.json");
   const locks = new QueueLocks({ clock, file: new JsonFile(files, clock, locksPath) });
   onStop(() => locks.keep());

@@ -12,6 +12,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Handler, Request } from "../../remoting/request.ts";
 import { popShare, STRATEGIES } from "./assignment.ts";
+import type { OnlineGroup } from "./clients.ts";
 import type { TopicQueueList } from "./cluster_queues.ts";
 import { isLogicalBrokerName } from "../../protocol/bodies/topic_queue_mapping.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
@@ -21,7 +22,9 @@ const sortedIdsOf = perMembership<readonly string[]>((clientIds) => clientIds.so
 
 export interface QueryAssignmentOptions {
   clients: {
-    consumerGroup(group: string): { members: readonly { clientId: string }[] } | undefined;
+    consumerGroup(
+      group: string,
+    ): Pick<OnlineGroup, "members" | "queueOwners" | "wanted" | "isGuarded"> | undefined;
   };
   /** The topic's queues on all brokers, so that every broker computes the same assignment. */
   queuesOf: (topic: string) => Promise<TopicQueueList>;
@@ -55,15 +58,17 @@ async function queryAssignment(options: QueryAssignmentOptions, request: Request
     body: encodeAssignments(queues, mode),
   });
   if (messageModel === "BROADCASTING" || !options.settings().sharesOutQueues) return assigned(queues);
-  const members = options.clients.consumerGroup(consumerGroup)?.members;
+  const group = options.clients.consumerGroup(consumerGroup);
   const strategy = STRATEGIES.get(strategyName);
-  if (queues === undefined || members === undefined || strategy === undefined) return assigned(undefined);
-  const clientIds = sortedIdsOf(members);
-  return assigned(
-    mode === "POP"
-      ? popShare(strategy, queues, clientIds, clientId, popShareQueueNum)
-      : strategy(queues, clientIds, clientId),
-  );
+  if (queues === undefined || group === undefined || strategy === undefined) return assigned(undefined);
+  const clientIds = sortedIdsOf(group.members);
+  if (mode === "POP") {
+    // Any queue may hold a message that only this member wants.
+    const shareCount = group.wanted.isMixed && group.isGuarded ? 0 : popShareQueueNum;
+    return assigned(popShare(strategy, queues, clientIds, clientId, shareCount));
+  }
+  const share = strategy(queues, sortedIdsOf(group.queueOwners(topic)), clientId);
+  return assigned(share ?? (clientIds.includes(clientId) ? [] : undefined));
 }
 
 /** Retry topics are pulled regardless of the default mode. */

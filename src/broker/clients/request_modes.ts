@@ -6,19 +6,23 @@
  * rmq adds the push consumers that started before their group became orderly. They work through a response in
  * parallel for as long as they run, and nothing in their requests tells a server that has restarted. An
  * entry without a client stands for a group that was auto-created before its topic, and may still become orderly.
+ * It also adds the subscriptions of groups whose members differ (`subscription_table.ts`).
  */
 import { getLogger } from "@logtape/logtape";
-import { asInteger, asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
+import { asArray, asInteger, asObject, type JsonObject } from "../../protocol/bodies/json_fields.ts";
 import {
   type GroupRequestMode,
   requestModesFromJson,
   requestModesToJson,
 } from "../../protocol/bodies/request_mode.ts";
+import { subscriptionDataFromJson } from "../../protocol/bodies/subscription_data.ts";
+import { type Json, stringifyJson } from "../../protocol/java_json.ts";
 import { MAX_CLIENT_ID_LENGTH } from "../../protocol/headers/pop.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { JsonFile } from "../state/json_file.ts";
 import { ReplicatedTable, type TableDefinition } from "../state/replicated_table.ts";
+import type { SavedSubscriptions } from "./group_subscriptions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -36,15 +40,17 @@ interface Modes {
   readonly byPair: ReadonlyMap<string, GroupRequestMode>;
   /** When each was noted, by `group@clientId`; oldest first. */
   readonly unorderedClients: ReadonlyMap<string, number>;
+  readonly mixedGroups: ReadonlyMap<string, SavedSubscriptions>;
 }
 
 const DEFINITION: TableDefinition<Modes> = {
   what: "message request modes",
-  empty: { byPair: new Map(), unorderedClients: new Map() },
+  empty: { byPair: new Map(), unorderedClients: new Map(), mixedGroups: new Map() },
   decode: modesFromJson,
-  encode: ({ byPair, unorderedClients }) => ({
+  encode: ({ byPair, unorderedClients, mixedGroups }) => ({
     ...requestModesToJson(byPair.values()),
     ...unorderedClients.size > 0 && { unorderedClients },
+    ...mixedGroups.size > 0 && { mixedGroups: mixedGroupsToJson(mixedGroups) },
   }),
   fetch: async (master) => modesFromJson(await master.messageRequestModes()),
 };
@@ -71,6 +77,18 @@ export class RequestModes extends ReplicatedTable<Modes> {
       );
     }
     this.replace({ ...this.value, byPair });
+  }
+
+  get mixedGroups(): Modes["mixedGroups"] {
+    return this.value.mixedGroups;
+  }
+
+  /** @throws ResponseError if the write fails */
+  setMixedGroups(mixedGroups: Modes["mixedGroups"]): void {
+    const [before, after] = [this.mixedGroups, mixedGroups].map((one) =>
+      stringifyJson(mixedGroupsToJson(one))
+    );
+    if (after !== before) this.replace({ ...this.value, mixedGroups });
   }
 
   /** Whether a client of an orderly group keeps the order only if it gets one message at a time. */
@@ -115,6 +133,28 @@ function modesFromJson(json: JsonObject): Modes {
   return {
     byPair: new Map([...requestModesFromJson(json)].map((mode) => [keyOf(mode), mode])),
     unorderedClients: new Map(clients.sort(([, one], [, other]) => one - other)),
+    mixedGroups: new Map(
+      Object.entries(asObject(json.mixedGroups)).map((
+        [group, saved],
+      ) => [group, subscriptionsFromJson(saved)]),
+    ),
+  };
+}
+
+function mixedGroupsToJson(groups: Modes["mixedGroups"]): Map<string, unknown> {
+  return new Map([...groups].map(([group, { sets, sinceMs }]) => [group, {
+    sets: sets.map((set) =>
+      set.map(({ topic, subString, expressionType }) => ({ topic, subString, expressionType }))
+    ),
+    sinceMs,
+  }]));
+}
+
+function subscriptionsFromJson(json: Json): SavedSubscriptions {
+  const { sets, sinceMs } = asObject(json);
+  return {
+    sets: asArray(sets).map((set) => asArray(set).map((data) => subscriptionDataFromJson(data, 0))),
+    sinceMs: new Map(Object.entries(asObject(sinceMs)).map(([topic, ms]) => [topic, asInteger(ms, 0)])),
   };
 }
 

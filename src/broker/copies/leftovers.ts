@@ -127,8 +127,7 @@ export class Leftovers {
     const retryTopic = retryTopicOf(group);
     if (popped.size === 0 || pulled.size > 0) return;
     const online = parts.clients.consumerGroup(group);
-    // Members that disagree overwrite each other's subscriptions, so one of them may still read the retry topic.
-    if (online?.subscription(retryTopic) !== undefined || online?.differingSubscriptions()) return;
+    if (online?.subscription(retryTopic) !== undefined) return;
     if (popped.has(retryTopic) || !Iterator.from(parts.pop.cursors.ofGroup(retryTopic, group)).next().done) {
       return;
     }

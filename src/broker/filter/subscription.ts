@@ -13,6 +13,7 @@ import {
   TAG_EXPRESSION,
 } from "../../protocol/bodies/subscription_data.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
+import { Property } from "../../protocol/message/properties.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import type { MessageFilter } from "../../store/types.ts";
@@ -28,6 +29,8 @@ export class Subscription implements SubscriptionData {
   readonly expressionType: string;
   readonly classFilterMode: boolean;
   #filter: MessageFilter | undefined;
+  #text: string | undefined;
+  #isValid: boolean | undefined;
 
   constructor(data: SubscriptionData) {
     this.topic = data.topic;
@@ -36,7 +39,9 @@ export class Subscription implements SubscriptionData {
     this.expressionType = data.expressionType;
     this.classFilterMode = data.classFilterMode;
     const lacksCodes = data.codeSet.length === 0 && isTagExpression(data.expressionType);
-    this.tagsSet = lacksCodes && data.tagsSet.length === 0 ? tagsOf(data.subString) : data.tagsSet;
+    this.tagsSet = isTagExpression(data.expressionType) && data.tagsSet.length === 0
+      ? tagsOf(data.subString)
+      : data.tagsSet;
     this.codeSet = lacksCodes ? this.tagsSet.map((tag) => javaHashCode(tag)) : data.codeSet;
     const takesAll = this.classFilterMode || !isTagExpression(this.expressionType) || isAll(this.subString);
     if (takesAll) return;
@@ -54,6 +59,32 @@ export class Subscription implements SubscriptionData {
       this.#filter = this.#expressionFilter();
     }
     return this.#filter;
+  }
+
+  /** See `filterText`. */
+  get text(): string {
+    this.#text ??= filterText(this);
+    return this.#text;
+  }
+
+  /** Whether the expression can be read. */
+  get isValid(): boolean {
+    if (this.#isValid !== undefined) return this.#isValid;
+    try {
+      void this.filter;
+      this.#isValid = true;
+    } catch {
+      this.#isValid = false;
+    }
+    return this.#isValid;
+  }
+
+  /** Whether a consumer with this subscription gets the message. Unlike `filter`, it compares the tags themselves. */
+  selects(properties: ReadonlyMap<string, string>): boolean {
+    if (!this.isValid) return false;
+    if (this.filter === undefined) return true;
+    return this.filter.properties?.matches(properties) ??
+      this.tagsSet.includes(properties.get(Property.TAGS) ?? "");
   }
 
   #expressionFilter(): ExpressionFilter {
@@ -139,6 +170,13 @@ export function requireServedExpression(expressionType: string | undefined, prop
     ResponseCode.SYSTEM_ERROR,
     `The broker does not support consumer to filter message by ${expressionType!.slice(0, 128)}`,
   );
+}
+
+/** The expression in a form that does not depend on the order and spacing of tags. */
+export function filterText(
+  { subString, expressionType }: Pick<SubscriptionData, "subString" | "expressionType">,
+): string {
+  return isTagExpression(expressionType) ? tagsOf(subString).sort().join("||") || ALL_TAGS : `(${subString})`;
 }
 
 function isAll(subString: string): boolean {

@@ -31,6 +31,8 @@ export interface ConsumerOffsetOptions {
     "commit" | "advance" | "query" | "queuesOf" | "pendingReset" | "takeReset" | "noteFollowed"
   >;
   readonly resets: Pick<OffsetResets, "isUnknownTo">;
+  /** Whether another member with the same client id consumes the topic. */
+  readonly standsBy?: (group: string, connectionId: number, topic: string) => boolean;
   readonly former?: FormerOffsets;
   readonly groups: Pick<Groups, "has" | "find">;
   readonly topics: Pick<Topics, "get">;
@@ -116,6 +118,9 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
   }
   if (queueId === undefined) throw invalid(`QueueId is null, topic is ${topic}`);
   if (commitOffset === undefined) throw invalid(`Offset is null, topic is ${topic}`);
+  if (options.standsBy?.(consumerGroup, request.connection.id, topic)) {
+    return { ...OK, remark: "another member with this client id consumes the queue" };
+  }
   if (knownVersion === undefined) {
     const isOperators = request.fields?.[IS_RESET_FIELD] !== undefined;
     if (isOperators) options.former?.onSet(consumerGroup, topic, queueId, commitOffset);

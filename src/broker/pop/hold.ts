@@ -11,6 +11,7 @@ import type { Connection } from "../../remoting/connection.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { MessageFilter } from "../../store/types.ts";
 import { isWanted } from "../filter/message_filter.ts";
+import type { Subscription } from "../filter/subscription.ts";
 
 export interface HeldPop {
   readonly topic: string;
@@ -19,6 +20,8 @@ export interface HeldPop {
   readonly queueId: number;
   readonly connection: Connection;
   readonly filter: MessageFilter | undefined;
+  /** Tells apart the members of a group that filter differently. */
+  readonly subscription?: Subscription | undefined;
   /** A time of the monotonic clock. */
   readonly deadlineMs: number;
   /** Serves the request again. */
@@ -133,7 +136,17 @@ export class PopHold {
   /** Wakes one request of a group, in a later turn. */
   wakeOne(topic: string, group: string, queueId: number): void {
     const line = this.#lineOf(topic, group, queueId);
-    const pop = line && this.#next(line, () => true);
+    if (line !== undefined) this.#wakeSoon(this.#next(line, () => true));
+  }
+
+  /** Like `wakeGroup`, among the requests that want a message which another member has left. */
+  wakeFor(topic: string, group: string, properties: ReadonlyMap<string, string>): void {
+    for (const line of [...this.#lines.get(topic)?.get(group)?.values() ?? []]) {
+      this.#wakeSoon(this.#next(line, ({ subscription }) => subscription?.selects(properties) ?? false));
+    }
+  }
+
+  #wakeSoon(pop: HeldPop | undefined): void {
     if (pop === undefined) return;
     this.#woken.push(pop);
     if (this.#isServing) return;
@@ -199,19 +212,35 @@ export class PopHold {
     }
   }
 
-  /** Takes the next request in line if it matches, dropping those of closed connections. */
+  /** Takes the next request in line that matches, dropping those of closed connections. */
   #next(line: Line, isMatched: (pop: HeldPop) => boolean): HeldPop | undefined {
     const { pops } = line;
     const isLast = this.#options.wakes === "last";
     while (pops.length > 0) {
       const pop = isLast ? pops[pops.length - 1] : pops[0];
-      if (!pop.connection.closed && !isMatched(pop)) return undefined;
+      if (!pop.connection.closed && !isMatched(pop)) return this.#nextOfOtherFilter(line, pop, isMatched);
       if (isLast) pops.pop();
       else pops.shift();
       this.#onTaken(pop, line);
       if (!pop.connection.closed) return pop;
     }
     return undefined;
+  }
+
+  #nextOfOtherFilter(
+    line: Line,
+    unmatched: HeldPop,
+    isMatched: (pop: HeldPop) => boolean,
+  ): HeldPop | undefined {
+    const expression = unmatched.subscription?.subString;
+    if (expression === undefined) return undefined;
+    const at = line.pops.findIndex((pop) =>
+      pop.subscription?.subString !== expression && !pop.connection.closed && isMatched(pop)
+    );
+    if (at < 0) return undefined;
+    const [pop] = line.pops.splice(at, 1);
+    this.#onTaken(pop, line);
+    return pop;
   }
 
   /** Serves the requests that are woken, ahead of their turn. Those that they wake in turn still wait. */

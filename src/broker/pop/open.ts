@@ -73,5 +73,11 @@ export function openPop(
     remote: remoteMessages({ client: context.delegatingClient, route: parts.route }),
   });
   context.onStop(() => pop.stop());
+  const { wanted } = parts.clients;
+  if (!context.isSlave) context.onStop(wanted.keepIn(pop.modes));
+  // A pop may wait before the message of a member that has left.
+  wanted.onChange((group) => {
+    for (const topic of wanted.get(group)?.latest.keys() ?? []) pop.hold.wakeGroup(topic, group);
+  });
   return pop;
 }

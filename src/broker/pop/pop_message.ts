@@ -29,6 +29,7 @@ import { isCongested } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { MessageFilter } from "../../store/types.ts";
 import { allowedCount, type Call, handlerOf, type Operation, resume } from "../call.ts";
+import type { Clients } from "../clients/clients.ts";
 import type { RequestModes } from "../clients/request_modes.ts";
 import type { ConsumerFilters } from "../filter/consumer_filters.ts";
 import { Subscription } from "../filter/subscription.ts";
@@ -48,6 +49,7 @@ import {
   statedLimitOf,
 } from "./pop_target.ts";
 import type { LoneDeliveries } from "./lone_deliveries.ts";
+import { MixedPop } from "./mixed_pop.ts";
 import { Popped, type PopQuery } from "./popped.ts";
 import type { PopReader } from "./reader.ts";
 
@@ -61,9 +63,11 @@ export interface PopOptions extends PopTargetOptions, Omit<MemberStartOptions, "
   hold: {
     hold(pop: HeldPop): HoldOutcome;
     wakeOne(topic: string, group: string, queueId: number): void;
+    wakeFor(topic: string, group: string, properties: ReadonlyMap<string, string>): void;
     countAt(topic: string, group: string, queueId: number): number;
     readonly arrivalCount: number;
   };
+  clients: Pick<Clients, "wanted" | "isGuarded">;
   filters: Pick<ConsumerFilters, "filterOf">;
   /** True on a former acting master whose master has returned. */
   isPaused: () => boolean;
@@ -143,6 +147,7 @@ class Pop implements HeldPop {
   /** A time of the monotonic clock. */
   #sentMs: number;
   readonly deadlineMs: number;
+  subscription: Subscription | undefined;
   #filter: MessageFilter | undefined;
   /** The member that pops, if the group broadcasts. */
   #member: string | undefined;
@@ -198,8 +203,8 @@ class Pop implements HeldPop {
     try {
       const config = this.#check();
       const { consumerGroup, topic, exp, expType } = this.#header;
-      const subscription = Subscription.parse(topic, exp, exp ? expType : undefined);
-      this.#filter = this.#options.filters.filterOf(consumerGroup, topic, subscription);
+      this.subscription = Subscription.parse(topic, exp, exp ? expType : undefined);
+      this.#filter = this.#options.filters.filterOf(consumerGroup, topic, this.subscription);
       const popped = new Popped();
       const mayRead = !isCongested(this.connection) && this.#call.pace?.maxCount !== 0;
       if (!mayRead) return this.#answerUnread(this.#query(), popped);
@@ -286,6 +291,9 @@ class Pop implements HeldPop {
     const isOrdered = order ||
       (orderByKey && this.#options.groups.find(consumerGroup)?.consumeMessageOrderly);
     const kindOfOrder = orderByKey ? "KEY" : "QUEUE";
+    const mixed = this.#member === undefined
+      ? MixedPop.of(this.#options.clients, consumerGroup, this.subscription!)
+      : undefined;
     return {
       topic,
       group: this.group,
@@ -294,7 +302,8 @@ class Pop implements HeldPop {
       order: isOrdered ? kindOfOrder : "NONE",
       attemptId,
       isRenewed: renewed ?? false,
-      filter: this.#filter,
+      filter: mixed === undefined ? this.#filter : mixed.filter,
+      mixed,
       popTimeMs: this.#options.cursors.newToken(),
       holder,
       maxAttempts: statedLimitOf(this.#options, this.#header),
@@ -381,6 +390,7 @@ class Pop implements HeldPop {
 
   #answer(query: PopQuery, popped: Popped): void {
     const { hold, cursors } = this.#options;
+    query.mixed?.left.forEach((properties) => hold.wakeFor(this.topic, this.group, properties));
     if (popped.messageCount > 0) {
       if (popped.restCount > 0) hold.wakeOne(this.topic, this.group, this.queueId);
       this.#options.lone.note(query, popped);

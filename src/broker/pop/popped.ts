@@ -4,6 +4,7 @@ import type { PoppedQueue } from "../../protocol/pop_receipt.ts";
 import type { GetResult, MessageFilter } from "../../store/types.ts";
 import type { Holder } from "./cursors/lease.ts";
 import type { PopOrder } from "./cursors/selection.ts";
+import type { MixedPop } from "./mixed_pop.ts";
 
 /** No further message is read beyond this size: clients reject frames over 16 MiB. */
 export const MAX_POP_BYTES = 4 << 20;
@@ -22,6 +23,8 @@ export interface PopQuery {
   /** A server renews the leases on behalf of the client. */
   readonly isRenewed: boolean;
   readonly filter: MessageFilter | undefined;
+  /** If it is set, `filter` also passes the messages of other members. */
+  readonly mixed?: MixedPop | undefined;
   /** From `Cursors.newToken`. */
   readonly popTimeMs: number;
   readonly holder?: Holder;

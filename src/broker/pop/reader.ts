@@ -204,7 +204,7 @@ export class PopReader {
 
   #nextInLine({ query, queue: { topic, queueId }, popped }: Visit, cursor: Cursor | undefined) {
     const { order, attemptId, isOneKey = false } = query;
-    if (order !== "KEY" || !cursor?.isOrdered) return undefined;
+    if (order !== "KEY" || !cursor?.isOrdered || query.mixed !== undefined) return undefined;
     const { clock, store } = this.#options;
     const found = nextInLine(cursor, {
       room: popped.roomFor(query),
@@ -458,7 +458,7 @@ export class PopReader {
       return void this.#deliver(visit, Math.min(from, taken.offsets[0]), taken);
     }
     const hasMore = goneCount > 0 || (next > from && unreadCount > 0);
-    if (hasMore && (query.order === "KEY" || goneCount > 0 || query.filter === undefined)) {
+    if (hasMore && (query.order === "KEY" || goneCount > 0 || query.filter === undefined || query.mixed)) {
       return this.#lookFurther(visit, fetched, goneCount);
     }
     popped.hasMore ||= hasMore;

@@ -8,6 +8,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { type Operation, operationOf } from "../call.ts";
+import type { Clients } from "../clients/clients.ts";
 import { requestModeHandlers } from "../clients/request_mode_requests.ts";
 import type { ConsumerFilters } from "../filter/consumer_filters.ts";
 import type { Groups } from "../groups/groups.ts";
@@ -32,6 +33,7 @@ export interface PopParts {
   topics: Topics;
   groups: Groups;
   offsets: ConsumerOffsets;
+  clients: Clients;
   filters: Pick<ConsumerFilters, "filterOf">;
   settings: () => BrokerSettings;
 }
@@ -57,6 +59,7 @@ export function popOperations(parts: PopParts): PopOperations {
   return {
     pop: popOperation({
       groups: parts.groups,
+      clients: parts.clients,
       filters: parts.filters,
       settings: parts.settings,
       topics: parts.topics,

@@ -14,7 +14,7 @@ import { RetryFlag, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
 import type { GetResult } from "../../store/types.ts";
 import { leaseExpiryOf } from "./cursors/expiries.ts";
-import { type Lease, type Leased, NO_KEY } from "./cursors/lease.ts";
+import { type Lease, type Leased, NO_KEY, waitingLease } from "./cursors/lease.ts";
 import type { Offer, Selection } from "./cursors/selection.ts";
 import type { PopQuery } from "./popped.ts";
 import { queueOffsetsIn } from "../queue_records.ts";
@@ -87,8 +87,9 @@ export function looksAhead(query: PopQuery, topic: string): boolean {
 }
 
 /** Whether the pop delivers any new message of the topic as it is. */
-export function takesAll({ order }: PopQuery, topic: string): boolean {
-  return order === "NONE" && !isRetryTopic(topic) && parseLiteQueue(topic) === undefined;
+export function takesAll({ order, mixed }: PopQuery, topic: string): boolean {
+  return order === "NONE" && mixed === undefined && !isRetryTopic(topic) &&
+    parseLiteQueue(topic) === undefined;
 }
 
 /** The lease of a message's first delivery from its queue. @param nowMs by the monotonic clock */
@@ -136,13 +137,22 @@ export class Taking {
     pending: ReadonlyMap<number, Uint8Array>,
     unexamined: readonly Placed[],
   ): Taken {
+    const { mixed } = this.#query;
+    let left: PropertyText | undefined;
     for (const offset of selection.plan) {
       const bytes = pending.get(offset);
       if (bytes === undefined) selection.omit(offset);
       else {
         const record = requireRecord(bytes, 0, false);
-        const offer = this.#offerOf(offset, record, new PropertyText(record.properties));
-        this.#add(offset, bytes, selection.offerPending(offer, this.#fresh));
+        const properties = new PropertyText(record.properties);
+        if (mixed?.wantedBy(properties) === "others") {
+          selection.omit(offset);
+          left ??= properties;
+        } else {this.#add(
+            offset,
+            bytes,
+            selection.offerPending(this.#offerOf(offset, record, properties), this.#fresh),
+          );}
       }
     }
     const isLookingAhead = looksAhead(this.#query, this.#topic);
@@ -155,10 +165,27 @@ export class Taking {
       const record = requireRecord(bytes, 0, false);
       const properties = new PropertyText(record.properties);
       if (this.#isOfOtherGroup(record, properties)) continue;
-      this.#add(offset, bytes, selection.offerNew(this.#offerOf(offset, record, properties), this.#fresh));
-      if (selection.stopOffset === offset) break;
+      const wantedBy = mixed?.wantedBy(properties) ?? "this";
+      if (wantedBy === "this") {
+        this.#add(offset, bytes, selection.offerNew(this.#offerOf(offset, record, properties), this.#fresh));
+      } else if (wantedBy === "others") selection.leaveNew(offset, this.#released());
+      if (selection.stopOffset !== offset) continue;
+      if (wantedBy === "others") left ??= properties;
+      break;
     }
+    if (left !== undefined) mixed!.left.push(left);
     return { ...this.#taken, leases: selection.leases() };
+  }
+
+  /** A lease that has ended without an attempt. Undefined in a retry topic, where the message would go in circles. */
+  #released(): Lease | undefined {
+    if (isRetryTopic(this.#topic)) return undefined;
+    return {
+      ...waitingLease(NO_KEY),
+      token: this.#fresh.token,
+      dueMs: this.#options.clock.monotonicMs(),
+      isSuspended: true,
+    };
   }
 
   #keyOf(group: string): number {

@@ -11,10 +11,12 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { isSystemGroup, SystemTopic } from "../../protocol/topic_name.ts";
 import type { Response } from "../../remoting/command.ts";
-import { type Connection, isCongested } from "../../remoting/connection.ts";
+import { isCongested } from "../../remoting/connection.ts";
 import type { Handler } from "../../remoting/request.ts";
 import type { GetLimits, GetResult, GetStatus, MessageFilter, ReadableQueues } from "../../store/types.ts";
 import { allowedCount, type Call, handlerOf, resume } from "../call.ts";
+import type { Clients, OnlineGroup } from "../clients/clients.ts";
+import type { Standby } from "../clients/shared_ids.ts";
 import { requireServedExpression, type Subscription } from "../filter/subscription.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
@@ -25,37 +27,24 @@ import type { Topics } from "../topics/topics.ts";
 import { broadcasts } from "../../protocol/broadcast.ts";
 import type { ColdReads } from "./cold_reads.ts";
 import { withoutDeletedRetries } from "./deleted_retries.ts";
+import { MixedPull } from "./mixed_pull.ts";
 import type { HeldPull } from "./pull_hold.ts";
 import type { ReadRules } from "./read_rules.ts";
-
-/** Which messages of a topic a group wants. */
-type Wanted = Pick<Subscription, "expressionType" | "subString" | "subVersion" | "filter">;
-
-/** A group whose members have sent heartbeats. */
-export interface PullingGroup {
-  readonly isBroadcast: boolean;
-  /** Whether the members are pull consumers rather than push consumers. */
-  readonly isActive: boolean;
-  subscription(topic: string): Wanted | undefined;
-  hasConnection(connectionId: number): boolean;
-  takeBroadcastReset(
-    client: Connection,
-    topic: string,
-    queueId: number,
-    queueOffset: number,
-  ): number | undefined;
-}
 
 export interface PullOptions {
   store: ReadableQueues;
   topics: Pick<Topics, "get">;
   groups: Pick<Groups, "find" | "isReadForbidden">;
-  online: (group: string) => PullingGroup | undefined;
+  clients: Pick<Clients, "consumerGroup" | "wanted" | "skipped" | "hasGuard" | "isGuarded">;
   /** A subscription that comes with the request. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
-  parseSubscription: (topic: string, expression: string | undefined, type: string | undefined) => Wanted;
+  parseSubscription: (
+    topic: string,
+    expression: string | undefined,
+    type: string | undefined,
+  ) => Subscription;
   /** The filter of a subscription. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
-  filterOf: (group: string, topic: string, subscription: Wanted) => MessageFilter | undefined;
-  offsets: Pick<ConsumerOffsets, "commit" | "notePulled" | "resetForPull">;
+  filterOf: (group: string, topic: string, subscription: Subscription) => MessageFilter | undefined;
+  offsets: Pick<ConsumerOffsets, "commit" | "query" | "notePulled" | "resetForPull">;
   former?: Pick<FormerOffsets, "onUse">;
   deletedTopics?: Pick<DeletedTopics, "ends">;
   hold: { hold(pull: HeldPull): void; readonly count: number };
@@ -86,8 +75,8 @@ const MAX_SUSPEND_MS = 120_000;
  */
 const MAX_FREE_PULLS = 200_000;
 const HELD_PULL_BYTES = 700;
-/** A slave that lacks the requested offset delays its response, so that the client does not spin. */
-const LACKING_PAUSE_MS = 1000;
+/** Delays the response to a pull that can't be served yet, so that the client does not spin. */
+const PAUSE_MS = 1000;
 /** Caps the batch size that a client asks for, because that many queue entries are read. */
 const MAX_MESSAGES = 10_000;
 
@@ -152,6 +141,7 @@ class Pull implements HeldPull {
   #wasThrottled = false;
   #deadlineMs = 0;
   #filter: MessageFilter | undefined;
+  #mixed: MixedPull | undefined;
 
   constructor(options: PullOptions, call: Call<PullResult>, header: PullRequest, isLite: boolean) {
     this.#options = options;
@@ -191,8 +181,10 @@ class Pull implements HeldPull {
       this.#options.rules.requireReadable();
       const config = this.#checkTarget();
       const { consumerGroup, topic, queueId, queueOffset, maxMsgNums } = this.#header;
-      this.#filter = this.#options.filterOf(consumerGroup, topic, this.#subscription());
-      const group = this.#options.online(consumerGroup);
+      const group = this.#options.clients.consumerGroup(consumerGroup);
+      this.#chooseFilter(group);
+      const standby = group?.standbyOf(this.connection.id, topic);
+      if (standby !== undefined) return this.#answerStandby(config, standby);
       const id = this.#hasWaited ? undefined : this.connection.id;
       this.#options.former?.onUse(consumerGroup, topic, queueId, queueOffset);
       const reset = this.#options.offsets.resetForPull(consumerGroup, topic, queueId, queueOffset, id) ??
@@ -258,7 +250,7 @@ class Pull implements HeldPull {
     if (!group.consumeEnable) {
       throw this.#forbidden(Forbidden.GROUP, `subscription group no permission, ${consumerGroup}`);
     }
-    if (broadcasts(group) && !this.#options.online(consumerGroup)?.isBroadcast) {
+    if (broadcasts(group) && !this.#options.clients.consumerGroup(consumerGroup)?.isBroadcast) {
       throw this.#forbidden(
         Forbidden.GROUP,
         `the group ${consumerGroup} broadcasts, so its consumers must pop, or use the message model BROADCASTING`,
@@ -284,15 +276,27 @@ class Pull implements HeldPull {
     return config;
   }
 
-  /** The subscription in the request, or else the one from the group's heartbeats. */
-  #subscription(): Wanted {
+  #chooseFilter(group: OnlineGroup | undefined): void {
+    const { consumerGroup, topic, sysFlag } = this.#header;
+    const { clients, filterOf } = this.#options;
+    const subscription = this.#subscription();
+    const filter = filterOf(consumerGroup, topic, subscription);
+    const wanted = group?.wanted ?? clients.wanted.get(consumerGroup);
+    this.#mixed = wanted?.isMixed && clients.isGuarded(consumerGroup)
+      ? MixedPull.of(wanted, this.connection.id, subscription, (sysFlag & PullSysFlag.SUBSCRIPTION) !== 0)
+      : undefined;
+    this.#filter = this.#mixed === undefined ? filter : this.#mixed.widen(filter);
+  }
+
+  /** The subscription in the request, or else the one from the member's heartbeats. */
+  #subscription(): Subscription {
     const { consumerGroup, topic, sysFlag, expressionType } = this.#header;
     const subscription = (sysFlag & PullSysFlag.SUBSCRIPTION) !== 0
       ? this.#options.parseSubscription(topic, this.#header.subscription, expressionType)
       : this.#registeredSubscription();
     requireServedExpression(subscription.expressionType, this.#options.settings().propertyFilter);
     if (this.#options.settings().rejectPullConsumers && !isSystemGroup(consumerGroup)) {
-      const group = this.#options.online(consumerGroup);
+      const group = this.#options.clients.consumerGroup(consumerGroup);
       if ((group === undefined || group.isActive) && !group?.hasConnection(this.connection.id)) {
         throw new ResponseError(
           ResponseCode.SUBSCRIPTION_NOT_EXIST,
@@ -303,9 +307,9 @@ class Pull implements HeldPull {
     return subscription;
   }
 
-  #registeredSubscription(): Wanted {
+  #registeredSubscription(): Subscription {
     const { consumerGroup, topic, subVersion, expressionType } = this.#header;
-    const group = this.#options.online(consumerGroup);
+    const group = this.#options.clients.consumerGroup(consumerGroup);
     if (group === undefined) {
       throw new ResponseError(
         ResponseCode.SUBSCRIPTION_NOT_EXIST,
@@ -331,10 +335,12 @@ class Pull implements HeldPull {
         `the consumer's subscription not exist: group ${consumerGroup}, topic ${topic}`,
       );
     }
-    if (subscription.subVersion >= subVersion) return subscription;
+    const isMixed = group.wanted.isMixed && this.#options.clients.hasGuard(consumerGroup);
+    const own = isMixed ? group.wanted.filterOf(this.connection.id, topic) : subscription;
+    if (own !== undefined && subscription.subVersion >= subVersion) return own;
     // A Java member raises the version at each rebalance, and may not report that for 30 s. The old filter could
     // skip a message, so none applies: the clients that change a subscription after joining compare tags themselves.
-    if (isTagExpression(expressionType) && group.hasConnection(this.connection.id)) {
+    if (own !== undefined && isTagExpression(expressionType) && group.hasConnection(this.connection.id)) {
       return this.#options.parseSubscription(topic, ALL_TAGS, expressionType);
     }
     throw new ResponseError(ResponseCode.SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
@@ -343,9 +349,12 @@ class Pull implements HeldPull {
   #answer(config: TopicConfig, read: GetResult): void {
     const { consumerGroup, topic, queueId, queueOffset } = this.#header;
     const { offsets, statistics, deletedTopics } = this.#options;
-    const result = deletedTopics === undefined
-      ? read
-      : withoutDeletedRetries(topic, read, deletedTopics.ends);
+    const kept = deletedTopics === undefined ? read : withoutDeletedRetries(topic, read, deletedTopics.ends);
+    const result =
+      this.#mixed?.select(kept, (record) => this.#options.clients.skipped.add(consumerGroup, record)) ?? kept;
+    if (this.#mixed?.isBlocked && result.nextBeginOffset <= queueOffset) {
+      return this.#answerAfterPause(config, () => queueOffset);
+    }
     if (this.#options.rules.leavesOffset(result.status)) return this.#answerLacking(config, result);
     if (this.#isCold) this.#options.coldReads!.onRead(consumerGroup, result.byteCount);
     const code = codeOf(result.status, queueOffset);
@@ -376,7 +385,32 @@ class Pull implements HeldPull {
     const respond = () => this.#call.answer(this.#result(code, config, result.status, range));
     if (!mayWait || isBeyond) return respond();
     this.#call.release();
-    this.#options.clock.after(LACKING_PAUSE_MS, respond);
+    this.#options.clock.after(PAUSE_MS, respond);
+  }
+
+  /** A member that stands by follows the group's offset, so that it can take over there. */
+  #answerStandby(config: TopicConfig, standby: Standby): void {
+    const { consumerGroup, topic, queueId, queueOffset } = this.#header;
+    this.#answerAfterPause(config, () => {
+      const committed = this.#options.offsets.query(consumerGroup, topic, queueId);
+      return standby.isConfirmed && committed >= 0 ? committed : queueOffset;
+    });
+  }
+
+  /** The queue's next message is for another member. */
+  #answerAfterPause(config: TopicConfig, nextOffset: () => number): void {
+    const respond = () =>
+      this.#call.answer(
+        this.#result(
+          ResponseCode.PULL_NOT_FOUND,
+          config,
+          "NO_MATCHED_MESSAGE",
+          this.#rangeFrom(nextOffset()),
+        ),
+      );
+    if (!this.#mayBeHeld) return respond();
+    this.#call.release();
+    this.#options.clock.after(PAUSE_MS, respond);
   }
 
   /** The connection is congested. The client repeats the pull once it has read the earlier responses. */

@@ -100,11 +100,8 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
   const invisibleTime = renews
     ? settings.grpcLeaseMs
     : validInvisibleMs(request.invisibleMs, settings.grpcMinInvisibleMs, settings.grpcMaxInvisibleMs);
-  const { tagsSet: tags, subString, expressionType } = subscriptionOf(
-    broker,
-    topic,
-    request.filter,
-  );
+  const subscription = subscriptionOf(broker, topic, request.filter);
+  const { tagsSet: tags, subString, expressionType } = subscription;
   const config = requireGroup(broker, group);
   const isLite = receivesLite(config, topic);
   const maxAttempts = maxAttemptsOf(config);
@@ -141,6 +138,8 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
     };
     return queues.popLite({ ...pop, bornTime: 0 }, new Receive(context, query, queues));
   }
+  const sessions = context.sessions.allOf(call);
+  for (const one of sessions) one.onReceive(group, subscription);
   const pop = {
     consumerGroup: group,
     topic,
@@ -161,7 +160,7 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
     maxAttempts,
     renewed: renews,
     receiver: clientIdOf(call),
-    joinedTime: context.sessions.allOf(call)[0]?.channel.connectedMs ?? broker.clock.nowMs(),
+    joinedTime: sessions[0]?.channel.connectedMs ?? broker.clock.nowMs(),
     attemptId,
   };
   // A push consumer polls every master at once.

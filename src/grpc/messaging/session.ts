@@ -3,6 +3,7 @@
 import { Buffer } from "node:buffer";
 import type { Need } from "../../access/access.ts";
 import { sleep } from "../../base/loop/clock.ts";
+import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { CURRENT_VERSION } from "../../protocol/version.ts";
@@ -49,6 +50,7 @@ export class Session implements Link {
   /** The command with those settings, as Latin-1 text: decoded, they would be a tenth of an idle client's memory. */
   #command = "";
   #language = "";
+  #isTerminated = false;
 
   constructor(broker: Backend, call: GrpcCall) {
     this.#broker = broker;
@@ -92,6 +94,17 @@ export class Session implements Link {
     if (!this.channel.producesTo(topic)) this.#register([topic]);
   }
 
+  /** A client reports a changed filter only minutes later. Until then, its group would keep messages for the old one. */
+  onReceive(group: string, used: SubscriptionData): void {
+    const { consumer } = this.channel;
+    if (consumer?.groupName !== group || this.#isTerminated) return;
+    const known = consumer.subscriptionDataSet.find(({ topic }) => topic === used.topic);
+    if (known?.subString === used.subString) return;
+    const others = consumer.subscriptionDataSet.filter((one) => one !== known);
+    this.channel.consumer = { ...consumer, subscriptionDataSet: [...others, used] };
+    this.#register([]);
+  }
+
   onHeartbeat(): void {
     this.lastHeartbeatMs = this.#broker.clock.nowMs();
     this.#register([]);
@@ -100,6 +113,7 @@ export class Session implements Link {
 
   /** Clients wait for their long polls before they exit, and would drop any messages that those bring. */
   terminate(): void {
+    this.#isTerminated = true;
     this.channel.leave();
     for (const poll of this.polls) poll.stopWaiting();
   }

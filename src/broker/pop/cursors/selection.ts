@@ -150,7 +150,7 @@ export class Selection {
     return [...repeated.map(([line]) => line), ...Iterator.from(lines.ready()).take(MAX_LINES_SEEN)];
   }
 
-  /** A message of the plan was not read, so the later ones of its line must wait. */
+  /** A message of the plan was not read, or is for another member, so the later ones of its line must wait. */
   omit(offset: number): void {
     this.#closed.add(this.#lineIdOf(offset, this.#cursor!.pending.get(offset)!.key));
   }
@@ -188,6 +188,12 @@ export class Selection {
     if (!this.#mustWait(id) && this.#admits(offset, isAlone)) return this.#take(offer, id, 0, isAlone, fresh);
     this.stopOffset = offset;
     return undefined;
+  }
+
+  /** Leaves a new message to another member. @param released takes it out of the way, if it may leave its queue */
+  leaveNew(offset: number, released: Lease | undefined): void {
+    if (released === undefined || this.#rules.isInPlace) this.stopOffset = offset;
+    else this.#leases.push([offset, released]);
   }
 
   /** Lets a new message wait behind others of its key, or for another response. @returns whether it does */

@@ -7,7 +7,7 @@ const TRIM_INTERVAL_MS = 300_000;
 
 export function openStaticTopics(
   context: BrokerContext,
-  { topics, route }: { topics: Topics } & Pick<StaticTopicsOptions, "route">,
+  { topics, route, filterOf }: { topics: Topics } & Pick<StaticTopicsOptions, "route" | "filterOf">,
   hold: { wakeTopic(topic: string): void },
 ): StaticTopics {
   const staticTopics = new StaticTopics({
@@ -16,6 +16,7 @@ export function openStaticTopics(
     client: context.delegatingClient,
     topics,
     route,
+    filterOf,
   });
   if (!context.isSlave) {
     const trimming = context.clock.every(TRIM_INTERVAL_MS, () => void staticTopics.trim());

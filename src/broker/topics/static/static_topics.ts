@@ -9,7 +9,9 @@ import { sleep } from "../../../base/loop/clock.ts";
 import type { MappingItem, TopicQueueMapping } from "../../../protocol/bodies/topic_queue_mapping.ts";
 import { type Fields, int, long, text } from "../../../protocol/header.ts";
 import { offsetResponse, searchOffsetRequest } from "../../../protocol/headers/offset.ts";
-import { pullRequest } from "../../../protocol/headers/pull.ts";
+import { type PullRequest, pullRequest } from "../../../protocol/headers/pull.ts";
+import { PullSysFlag } from "../../../protocol/message/sys_flag.ts";
+import type { SubscriptionData } from "../../../protocol/bodies/subscription_data.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
@@ -31,6 +33,10 @@ const PAUSE_MS = 1000;
 export interface StaticTopicsOptions extends OtherBrokersOptions {
   topics: { readonly mappings: Mappings; touch(): void };
   isSlave: boolean;
+  /** A member's own filter, while the members of its group differ. */
+  filterOf?:
+    | ((group: string, connectionId: number, topic: string) => SubscriptionData | undefined)
+    | undefined;
 }
 
 /** The names of the fields that address a queue. */
@@ -101,9 +107,18 @@ export class StaticTopics {
     }
   }
 
+  /** Another broker can't tell which member a forwarded pull is from, so the pull names that member's filter. */
+  #pullOf({ fields, connection }: Request): PullRequest {
+    const pull = pullRequest.decode(fields);
+    const own = this.#options.filterOf?.(pull.consumerGroup, connection.id, pull.topic);
+    if (own === undefined || (pull.sysFlag & PullSysFlag.SUBSCRIPTION) !== 0) return pull;
+    const { subString: subscription, expressionType } = own;
+    return { ...pull, sysFlag: pull.sysFlag | PullSysFlag.SUBSCRIPTION, subscription, expressionType };
+  }
+
   #translations(): [number, Translation][] {
     const pull: Translation = (queue, request) =>
-      pullLogical(queue, request.code, pullRequest.decode(request.fields), () => {
+      pullLogical(queue, request.code, this.#pullOf(request), () => {
         request.release();
         return sleep(this.#options.clock, PAUSE_MS);
       });

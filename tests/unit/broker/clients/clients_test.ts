@@ -156,18 +156,18 @@ describe("consumer groups", () => {
     assert.equal(clients.consumerGroup("g")!.isBroadcast, true);
   });
 
-  test("take a newer version of a subscription, not an older one", () => {
+  test("take a member's last subscription, even if its clock was set back", () => {
     const { clients } = setUp();
     const a = new MemoryConnection();
     join(clients, a, consumer("g", { subscriptionDataSet: [wants("TopicA", "new", 5)] }));
     join(clients, a, consumer("g", { subscriptionDataSet: [wants("TopicA", "old", 4)] }));
-    join(clients, a, consumer("g", { subscriptionDataSet: [wants("TopicA", "same", 5)] }));
-    assert.equal(clients.subscription("g", "TopicA")!.subString, "new");
+    assert.equal(clients.subscription("g", "TopicA")!.subString, "old");
+    assert.equal(clients.subscription("g", "TopicA")!.subVersion, 5);
     join(clients, a, consumer("g", { subscriptionDataSet: [wants("TopicA", "newer", 6)] }));
     assert.equal(clients.subscription("g", "TopicA")!.subString, "newer");
   });
 
-  test("follow the last heartbeat where members disagree", () => {
+  test("have the topics of all members, and the traits of the last heartbeat", () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
     join(clients, a, consumer("g", { subscriptionDataSet: [wants("TopicA")] }));
@@ -176,7 +176,7 @@ describe("consumer groups", () => {
       b,
       consumer("g", { subscriptionDataSet: [wants("TopicB")], consumeType: "CONSUME_ACTIVELY" }),
     );
-    assert.equal(clients.subscription("g", "TopicA"), undefined);
+    assert.equal(clients.subscription("g", "TopicA")!.topic, "TopicA");
     assert.equal(clients.subscription("g", "TopicB")!.topic, "TopicB");
     assert.equal(clients.consumerGroup("g")!.isActive, true);
   });

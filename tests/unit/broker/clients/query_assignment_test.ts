@@ -11,12 +11,12 @@ import { bodyBytes, MemoryConnection } from "../../../harness/memory_connection.
 
 const queue = (queueId: number) => ({ brokerName: "b", queueId, topic: "T" });
 
+// One client has come back before its old connection was closed.
+const members = ["c2", "c1", "c2"].map((clientId) => ({ clientId }));
+const online = { members, queueOwners: () => members, wanted: { isMixed: false } };
+
 const handlers = new Map(queryAssignmentHandlers({
-  clients: {
-    // One client has come back before its old connection was closed.
-    consumerGroup: (group) =>
-      group === "G" ? { members: ["c2", "c1", "c2"].map((clientId) => ({ clientId })) } : undefined,
-  },
+  clients: { consumerGroup: (group) => group === "G" ? online : undefined },
   queuesOf: (topic) => Promise.resolve(topic === "no" ? undefined : [queue(0), queue(1), queue(2)]),
   modeOf: (topic) => topic === "P" ? { mode: "POP", popShareQueueNum: 0 } : undefined,
   settings: () => settings,

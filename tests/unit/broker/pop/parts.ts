@@ -115,6 +115,7 @@ export class PopParts {
         topics,
         groups,
         offsets,
+        clients: parts.clients,
         filters: parts.filters,
         settings: () => parts.settings,
       })),

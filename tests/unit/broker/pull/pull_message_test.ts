@@ -545,7 +545,7 @@ describe("a held pull", () => {
       statistics,
       clock,
       hold: { count: 200_000, hold: (pull) => held.push(pull) },
-      online: () => undefined,
+      clients: broker.clients,
       parseSubscription: Subscription.parse,
       filterOf: (_group, _topic, subscription) => subscription.filter,
       settings: () => broker.settings,
