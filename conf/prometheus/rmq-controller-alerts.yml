@@ -71,4 +71,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has put messages aside after a failover"
-          description: "Unless the election was unclean, none was acknowledged. rmq store dump prints the files in rmq/cut of its store; delete them afterwards."
+          description: "Unless the election was unclean, none was acknowledged. rmq message resend sends the files in rmq/cut of its store; delete them afterwards."

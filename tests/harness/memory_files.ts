@@ -30,6 +30,8 @@ export interface FaultRule {
   path?: RegExp;
   /** Fails only reads that touch these bytes, like a bad sector. */
   range?: { from: number; end: number };
+  /** A write of the whole `range` ends the fault, and one of a part fails, as with a page of a real disk. */
+  isReplaceable?: boolean;
   /** How many calls succeed first. Default: 0. */
   skip?: number;
   /** How many calls fail. Default: 1. */
@@ -378,6 +380,7 @@ export class MemoryFiles implements Files {
       file.inode.write(source.subarray(0, fault.writtenBytes ?? 0), position, this.#nowMs());
       throw new MemoryFileError(fault.code, "write", file.path);
     }
+    this.#replaceSectors(file.path, position, position + source.length);
     this.#countChange();
     const fits = this.#bytesThatFit(file.inode, position, source.length);
     file.inode.write(source.subarray(0, fits), position, this.#nowMs());
@@ -467,6 +470,15 @@ export class MemoryFiles implements Files {
       return fault.rule;
     }
     return undefined;
+  }
+
+  #replaceSectors(path: string, from: number, end: number): void {
+    for (const fault of this.#faults) {
+      const { range, isReplaceable, code } = fault.rule;
+      if (!isReplaceable || range === undefined || fault.times === 0 || !fault.path.test(path)) continue;
+      if (from <= range.from && range.end <= end) fault.times = 0;
+      else if (from < range.end && range.from < end) throw new MemoryFileError(code, "write", path);
+    }
   }
 
   /** Whole pages of a write, until the disk is full. */

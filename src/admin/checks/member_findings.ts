@@ -163,8 +163,8 @@ export const MEMBER_KINDS = {
     subject,
     finding: SET_ASIDE,
     advice: [
-      "It may hold messages that no other member has, so it stays until you delete it; see docs/on-call/slave.md.",
-      "其中可能有其他成员没有的消息，因此会一直保留，直到您删除它；参见 docs/on-call/slave.md。",
+      "It may hold messages that no other member has, so it stays until you delete it. On its host, `rmq message resend {path} --dry-run` counts them.",
+      "其中可能有其他成员没有的消息，因此会一直保留，直到您删除它。可在该主机上用 `rmq message resend {path} --dry-run` 统计这些消息。",
     ],
   },
   asideStoreExpiring: {

@@ -131,6 +131,12 @@ export async function expireAsideStores(places: StorePlaces, expiredBeforeMs: nu
   return stores;
 }
 
+/** See `OldLog.sharedOffset`; 0 for a path that is no folder of `aside`. @throws StoreCorruptError */
+export function sharedOffsetOf(files: Files, path: string): number {
+  const note = join(path, NOTE);
+  return files.stat(note) === undefined ? 0 : readNote(files, note).sharedOffset;
+}
+
 /** A directory with messages. It stays, because it may be a mount point or a link. */
 interface Source {
   readonly directory: string;

@@ -2,6 +2,7 @@
 import { messageDecideCommand } from "./decide.ts";
 import { messageFindCommands } from "./find.ts";
 import { messageRecallCommand } from "./recall.ts";
+import { messageResendCommand } from "./resend.ts";
 import { messageSendCommand } from "./send.ts";
 import { messageTailCommand } from "./tail.ts";
 import { messageTraceCommand } from "./trace.ts";
@@ -15,4 +16,5 @@ export const messageCommands = [
   ...messageWaitingCommands,
   messageDecideCommand,
   messageRecallCommand,
+  messageResendCommand,
 ];

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Commands about topics and their messages. */
 import assert from "node:assert/strict";
+import { draft, openStore, temporaryDirectory } from "../../../harness/store.ts";
 import { eventually } from "../../../harness/until.ts";
 import { ORDERS, TOPICS } from "../shop.ts";
 import { type Cases, pluck, type Trial } from "../trial.ts";
@@ -172,6 +173,22 @@ export const TOPIC_CASES: Cases = {
       assert.deepEqual([messages, abandoned], [t.sets.length, 0]);
     }),
 
+  async "message resend"(t) {
+    const topic = await t.topic();
+    const old = temporaryDirectory();
+    try {
+      const store = await openStore(old.path);
+      store.append(draft(topic, "left behind"));
+      await store.close();
+      const line = `message resend ${old.path} --yes`;
+      if (t.isStopped) assert.match((await t.run(line)).err, /broker-b has no master, and may have these/);
+      const resend = async () => (await t.one(t.isStopped ? `${line} --broker broker-a` : line)).topics;
+      assert.deepEqual(await resend(), [{ topic, missing: 1, resent: 1, error: null }]);
+      assert.deepEqual(await resend(), []);
+    } finally {
+      old.remove();
+    }
+  },
   async "message recall"(t) {
     const topic = await t.topic(0, "--type DELAY");
     for (const set of t.sets) {
