@@ -148,16 +148,15 @@ function add({ sessions, retained, owners }: State, session: Session, wanted: Wa
   if (isNew) session.patterns?.add(filter);
   const getsRetained = retainHandling === 0 || (retainHandling === 1 && isNew);
   const options = subscriptionOptions(wanted.qos, id, noLocal, retainAsPublished);
-  const { subscription, change } = sessions.subscribe(session, filter, options);
+  const subscription = sessions.subscribe(session, filter, options);
   subscription.getsRetained = retainHandling !== 2;
   if (isNew && subscription.share?.members.size === 1 && isStandIn(session.clientId)) {
     owners.compareShare(filter);
   }
   if (getsRetained && subscription.share === undefined && retained.mayMatch(filter)) {
-    session.retained ??= new Map();
-    session.retained.set(subscription, retained.messagesOf(filter));
+    session.oweRetained(subscription, retained.messagesOf(filter));
   }
-  return change;
+  return session.changeOf(subscription);
 }
 
 /** @throws MqttError if the connection must end */

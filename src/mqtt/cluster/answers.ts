@@ -11,7 +11,14 @@ import { isEnforcing } from "../rights.ts";
 import type { State } from "../state.ts";
 import { mayRead } from "../permissions.ts";
 import { type BrokerRun, LogSource } from "./log_source.ts";
-import { type Question, type QuestionHeader, type ReadQuestion, UNKNOWN_QUESTION } from "./questions.ts";
+import { LongAnswers } from "./long_answers.ts";
+import {
+  type Question,
+  type QuestionHeader,
+  type ReadQuestion,
+  type RestQuestion,
+  UNKNOWN_QUESTION,
+} from "./questions.ts";
 import { RetainedPages } from "./retained_transfer.ts";
 
 /** The MQTT server of this master. */
@@ -25,6 +32,7 @@ export class PeerAnswers {
   readonly #broker: Broker;
   readonly #host: MqttHost | undefined;
   readonly #source: LogSource;
+  readonly #longAnswers: LongAnswers;
   readonly #retainedPages = new RetainedPages();
   /** Undefined until the MQTT server is loaded. */
   #peers: State["peers"] | undefined;
@@ -32,12 +40,13 @@ export class PeerAnswers {
   constructor(broker: Broker, run: BrokerRun, host: MqttHost | undefined) {
     this.#broker = broker;
     this.#host = host;
+    this.#longAnswers = new LongAnswers(broker.clock);
     const announceRetained = async () => await (await host?.state())?.retained.announceAll();
     this.#source = new LogSource(broker, run, announceRetained);
   }
 
   async answer(request: Request): Promise<Response> {
-    const question = parseJsonObject(request.body) as unknown as Question | ReadQuestion;
+    const question = parseJsonObject(request.body) as unknown as Question | ReadQuestion | RestQuestion;
     if (typeof question.from !== "string") throw refused("the question does not name its master");
     const { brokerName, clusterName } = this.#broker.settings();
     if (question.to !== brokerName || question.cluster !== clusterName) {
@@ -50,16 +59,23 @@ export class PeerAnswers {
       this.#peers?.onAskedBy(question.from);
     }, () => {});
     request.release();
+    if (question.ask === "rest") return this.#longAnswers.next(question.restId);
     if (question.ask !== "read") {
       const answer = await this.#answerOf(question, await this.#host?.state());
-      return { code: ResponseCode.SUCCESS, body: Buffer.from(JSON.stringify(answer)) };
+      return this.#respond(question, Buffer.from(JSON.stringify(answer)));
     }
     const { records, ...read } = await this.#source.read(question);
     // A dry run may have begun while the read waited.
     this.#requireSameEnforcement(question);
     const masters = this.#peers?.all.filter(({ hasPort }) => hasPort).map(({ name }) => name);
     const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined, masters });
-    return { code: ResponseCode.SUCCESS, fields: { answer }, body: Buffer.concat(records) };
+    return this.#respond(question, Buffer.concat(records), { answer });
+  }
+
+  #respond({ from, ask, takesPieces }: Question | ReadQuestion, body: Buffer, fields = {}): Response {
+    return takesPieces
+      ? this.#longAnswers.respond(`${ask} ${from}`, body, fields)
+      : { code: ResponseCode.SUCCESS, fields, body };
   }
 
   /**
@@ -117,7 +133,12 @@ export class PeerAnswers {
       case "retained":
         if (state === undefined) throw refused("this master has no MQTT port");
         if (!mayRead(state, undefined)) throw refused("the broker is not readable (brokerPermission)");
-        return this.#retainedPages.pageFor(question.from, question.page, state.retained);
+        return this.#retainedPages.pageFor(
+          question.from,
+          question.page,
+          state.retained,
+          question.takesPieces,
+        );
       case "adopt":
         if (state === undefined) throw refused("this master has no MQTT port");
         return await state.arrivals.answer(question.from, question);
@@ -126,7 +147,8 @@ export class PeerAnswers {
     }
   }
 
-  close(): Promise<void> {
-    return this.#source.close();
+  async close(): Promise<void> {
+    await this.#source.close();
+    this.#longAnswers.close();
   }
 }

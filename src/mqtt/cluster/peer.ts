@@ -364,7 +364,17 @@ export class Peer {
     return JSON.parse(new TextDecoder().decode(body!));
   }
 
-  async #request(question: object, timeoutMs: number): Promise<Command> {
+  async #request(question: object, timeoutMs: number): Promise<Pick<Command, "fields" | "body">> {
+    const first = await this.#requestPiece(question, timeoutMs);
+    const pieces = [first.body!];
+    for (let last = first; last.fields?.restId !== undefined;) {
+      last = await this.#requestPiece({ ask: "rest", restId: last.fields.restId }, timeoutMs);
+      pieces.push(last.body!);
+    }
+    return pieces.length === 1 ? first : { fields: first.fields, body: Buffer.concat(pieces) };
+  }
+
+  async #requestPiece(question: object, timeoutMs: number): Promise<Command> {
     const { mqttMaster, settings } = this.#context;
     if (this.address === undefined) throw new Error("no name server lists it");
     const header: QuestionHeader = {
@@ -372,6 +382,7 @@ export class Peer {
       from: settings().brokerName,
       to: this.name,
       isEnforcing: isEnforcing(this.#context),
+      takesPieces: true,
     };
     const body = Buffer.from(JSON.stringify({ ...question, ...header }));
     const response = await mqttMaster.client.request(this.address, {

@@ -16,6 +16,14 @@ export interface QuestionHeader {
   readonly to: string;
   /** Since 0.3.0. Whether the asking master refuses the clients that lack a right. */
   readonly isEnforcing?: boolean;
+  /** Since 0.4.0. The answer may have any length; see `LongAnswers`. */
+  readonly takesPieces?: true;
+}
+
+/** Since 0.4.0. Asks for the next piece of an answer's body. */
+export interface RestQuestion extends QuestionHeader {
+  readonly ask: "rest";
+  readonly restId: string;
 }
 
 /** How far a master has read the log of another. */
@@ -177,7 +185,7 @@ export type Question = {
 /** The remark with which every release refuses a later one's question. */
 export const UNKNOWN_QUESTION = "unknown question";
 
-/** The largest record or retained message in an answer, which must fit a frame with a few smaller ones. */
+/** Without `takesPieces`: the largest record or retained message, which must fit a frame with a few smaller ones. */
 export const MAX_RECORD_BYTES = MAX_FRAME_BYTES - (1 << 20);
 
 /** The answering master forgets the oldest of the asking ones beyond this. */

@@ -22,6 +22,7 @@ export class ReadBatch {
   readonly #mapping: TopicMapping;
   readonly #ignored: Set<string>;
   readonly #filters: PeerFilters | undefined;
+  readonly #maxBytes: number;
   #bytes = 0;
   /** The last record is a retained message. Its row follows, and a subscription between the two would miss both. */
   #awaitsRow = false;
@@ -38,6 +39,7 @@ export class ReadBatch {
     this.topics = new Set(question.unreadable);
     this.#ignored = new Set(question.ignored);
     this.#filters = filters;
+    this.#maxBytes = question.takesPieces ? Infinity : MAX_RECORD_BYTES;
   }
 
   get isComplete(): boolean {
@@ -50,9 +52,9 @@ export class ReadBatch {
     this.mark = [physicalOffset, frame.storeTimestampMs];
     this.#awaitsRow = false;
     if (!this.wants(record)) return;
-    if (this.#bytes + totalBytes > MAX_RECORD_BYTES) {
+    if (this.#bytes + totalBytes > this.#maxBytes) {
       const problem =
-        "the record at offset {physicalOffset} is too large for MQTT subscribers on other masters";
+        "the record at offset {physicalOffset} is too large for MQTT subscribers on a master before 0.4.0";
       return logger.warn(problem, { physicalOffset });
     }
     this.records.push(Buffer.from(bytes.subarray(at, at + totalBytes)));

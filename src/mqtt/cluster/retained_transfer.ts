@@ -22,7 +22,7 @@ export class RetainedPages {
   readonly #listings = new Map<string, { readonly rows: Iterator<RetainedRow>; nextPage: number }>();
 
   /** @throws ResponseError */
-  pageFor(master: string, page: number, retained: Retained): Page {
+  pageFor(master: string, page: number, retained: Retained, takesPieces = false): Page {
     const listings = this.#listings;
     if (page === 0) {
       if (listings.size === MAX_ASKING_MASTERS) listings.delete(listings.keys().next().value!);
@@ -40,8 +40,8 @@ export class RetainedPages {
       }
       const [topic, properties, payloadBase64] = row;
       length += topic.length + properties.length + payloadBase64.length;
-      if (payloadBase64.length <= MAX_RECORD_BYTES) rows.push(row);
-      else logger.warn("the retained message of {topic} is too large for other masters", { topic });
+      if (takesPieces || payloadBase64.length <= MAX_RECORD_BYTES) rows.push(row);
+      else logger.warn("the retained message of {topic} is too large for a master before 0.4.0", { topic });
     }
     return { rows, isLast: false };
   }

@@ -237,7 +237,7 @@ export class Outbox implements Receiver {
   #complete(packetId: number, { awaits, subscriptions, offset }: Delivery): void {
     const session = this.#session;
     this.#forget(packetId);
-    if (offset >= 0) settle(subscriptions, offset);
+    settle(subscriptions, offset);
     if (awaits !== "PUBACK" && session.isKept) {
       this.#context.handshakes.add(session, ["sent", session.clientId, packetId]);
     }
@@ -391,6 +391,7 @@ export class Outbox implements Receiver {
       const { done, value } = messages.next();
       if (!done) return value === undefined || this.#sendIfAllowed([subscription], value);
       all.delete(subscription);
+      if (subscription.owesRetained) this.#context.moved.add(subscription.feed);
     }
     this.#session.retained = undefined;
     return true;

@@ -72,6 +72,8 @@ export class Subscription implements FeedReader {
   readonly share: Share | undefined;
   /** False if its SUBSCRIBE has declined retained messages. A restart forgets that. */
   getsRetained = true;
+  /** Set until its retained messages are acknowledged. A restart then sends them again. */
+  owesRetained = false;
   readonly #largeFilters: LargeFilters;
   #options: SubscriptionOptions;
 

@@ -59,6 +59,8 @@ export interface SessionRow {
   /** See `Session.startedMs`. */
   readonly startedMs?: number | undefined;
   readonly subscriptions: SubscriptionRow[];
+  /** The filters of the subscriptions with `owesRetained`. */
+  readonly owedRetained?: readonly string[] | undefined;
   /** The QoS 2 messages that are stored but not released. */
   readonly received?: [packetId: number, checksum: number][] | undefined;
   readonly sending?: SendingRow[] | undefined;
@@ -98,7 +100,7 @@ export type Change =
   | readonly ["session", SessionRow]
   | PackedChange
   | readonly ["end", clientId: string]
-  | readonly ["subscribe", clientId: string, SubscriptionRow]
+  | readonly ["subscribe", clientId: string, SubscriptionRow, owesRetained?: boolean]
   | readonly ["unsubscribe", clientId: string, filter: string]
   | readonly ["position", clientId: string, filter: string, position: number]
   /** Directly precedes its message in the log, and counts only if that message is there. */

@@ -16,10 +16,11 @@ const logger = getLogger(["rmq", "mqtt"]);
 
 /** Whether a restore can leave the row alone at first. */
 export function isPackable(
-  { expirySeconds, received, sending, memberships, absentOwners, subscriptions }: SessionRow,
+  { expirySeconds, received, sending, memberships, absentOwners, owedRetained, subscriptions }: SessionRow,
 ): boolean {
   return expirySeconds > 0 && received === undefined && sending === undefined && memberships === undefined &&
-    absentOwners === undefined && !subscriptions.some(([filter]) => filter.startsWith("$share/"));
+    absentOwners === undefined && owedRetained === undefined &&
+    !subscriptions.some(([filter]) => filter.startsWith("$share/"));
 }
 
 export class PackWriter {

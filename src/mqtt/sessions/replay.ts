@@ -151,10 +151,14 @@ export class Replay {
     const subscriptions = new Map(row.subscriptions.map((one) => [one[0], one]));
     const received = new Map(row.received);
     const sending = new Map(row.sending?.map((one) => [one[0], one]));
+    const owedRetained = new Set(row.owedRetained);
     const unverified = new Map<number, { checksum: number; endOffset: number }>();
     for (const { change, endOffset } of changes) {
-      if (change[0] === "subscribe") subscriptions.set(change[2][0], change[2]);
-      else if (change[0] === "unsubscribe") subscriptions.delete(change[2]);
+      if (change[0] === "subscribe") {
+        subscriptions.set(change[2][0], change[2]);
+        if (change[3]) owedRetained.add(change[2][0]);
+        else owedRetained.delete(change[2][0]);
+      } else if (change[0] === "unsubscribe") subscriptions.delete(change[2]);
       else if (change[0] === "sent") sending.delete(change[2]);
       else if (change[0] === "sending") {
         sending.set(change[2][0], change[2]);
@@ -171,6 +175,7 @@ export class Replay {
     return {
       ...row,
       subscriptions: [...subscriptions.values()],
+      owedRetained: owedRetained.size > 0 ? [...owedRetained] : undefined,
       received: received.size > 0 ? [...received] : undefined,
       sending: sending.size > 0 ? [...sending.values()] : undefined,
     };

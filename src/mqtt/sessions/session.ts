@@ -14,7 +14,7 @@ import {
 import type { Message } from "../messages/message.ts";
 import type { HostAddress } from "../../remoting/connection.ts";
 import type { MqttError } from "../wire/reasons.ts";
-import type { MembershipRow, SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
+import type { Change, MembershipRow, SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
 import type { WildcardPatterns } from "./wildcard_patterns.ts";
 
 /** The connection of a session. */
@@ -87,6 +87,26 @@ export class Session implements Subscriber, SessionDeliveries {
     }
   }
 
+  /** Replaces the retained messages that a subscription still gets. The caller saves the subscription. */
+  oweRetained(subscription: Subscription, messages: Generator<Message | undefined>): void {
+    this.retained ??= new Map();
+    this.retained.set(subscription, messages);
+    subscription.owesRetained = subscription.keptAs !== undefined;
+  }
+
+  /** Whether retained messages of a subscription are unsent or in flight. */
+  hasRetainedFor(subscription: Subscription): boolean {
+    const isItsRetained = ({ offset, subscriptions }: Delivery) =>
+      offset < 0 && subscriptions.includes(subscription);
+    return Boolean(this.retained?.has(subscription) || this.inFlight?.values().some(isItsRetained));
+  }
+
+  /** The change that saves a subscription. */
+  changeOf(subscription: Subscription): Change {
+    if (subscription.share?.inherited.size) return ["session", this.toRow()];
+    return ["subscribe", this.clientId, subscriptionRow(subscription), subscription.owesRetained];
+  }
+
   /** Lets a membership receive, if the session is connected. See `RemoteMembership.attach`. */
   attach(membership: RemoteMembership, isNew: boolean): void {
     if (this.client === undefined) return;
@@ -101,6 +121,7 @@ export class Session implements Subscriber, SessionDeliveries {
     const countsAsConnected = this.wasInterrupted && (will !== undefined || this.source !== undefined);
     const mayHaveOlder = isKept && this.mayHaveOlder;
     const isJudgedByAge = will !== undefined || this.absentOwners !== undefined || mayHaveOlder;
+    const owing = [...this.subscriptions.values()].filter(({ owesRetained }) => owesRetained);
     return {
       clientId,
       username,
@@ -113,6 +134,7 @@ export class Session implements Subscriber, SessionDeliveries {
       mayHaveOlder: mayHaveOlder || undefined,
       startedMs: this.startedMs,
       subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
+      owedRetained: owing.length > 0 ? owing.map(({ text }) => text) : undefined,
       received: isKept && received !== undefined ? [...received] : undefined,
       sending: isKept && this.inFlight !== undefined ? sendingRows(this.inFlight) : undefined,
       memberships: isKept && this.memberships !== undefined
@@ -122,7 +144,7 @@ export class Session implements Subscriber, SessionDeliveries {
   }
 }
 
-export function subscriptionRow({ text, feed, options }: Subscription): SubscriptionRow {
+function subscriptionRow({ text, feed, options }: Subscription): SubscriptionRow {
   const { qos, id, noLocal, retainAsPublished } = options;
   const row: SubscriptionRow = [text, feed.position, Math.min(qos, 1), id, noLocal, retainAsPublished];
   if (qos === 2) row.push(feed.sentEnd, feed.startOffset);

@@ -10,6 +10,7 @@ import {
   type RemoteMembershipContext,
   standInIdOf,
 } from "../cluster/membership.ts";
+import type { FeedReader } from "../delivery/feed.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";
 import { clientTextOf, isInherited } from "../delivery/inherited.ts";
 import {
@@ -20,6 +21,8 @@ import {
   subscriptionOptions,
 } from "../delivery/subscription.ts";
 import { mayLag } from "../delivery/unread.ts";
+import type { Message } from "../messages/message.ts";
+import type { Retained } from "../messages/retained.ts";
 import { quotaError } from "../rights.ts";
 import type { Connect } from "../wire/connect.ts";
 import { MqttError } from "../wire/reasons.ts";
@@ -27,7 +30,7 @@ import type { Change, SessionRow, WillRow } from "./changes.ts";
 import type { Journal } from "./journal.ts";
 import { LargeWills } from "./large_wills.ts";
 import { requireSessionMemory } from "./session_memory.ts";
-import { optionsOfRow, Session, subscriptionBytesOf, subscriptionRow } from "./session.ts";
+import { optionsOfRow, Session, subscriptionBytesOf } from "./session.ts";
 import type { WillTiming } from "./wills.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -47,6 +50,7 @@ const NO_POSITIONS: ReadonlyMap<string, number> = new Map();
 export interface SessionsContext
   extends DeliveryContext, RemoteMembershipContext, Pick<Broker, "settings" | "access" | "quotas"> {
   readonly peers: RemoteMembershipContext["peers"];
+  readonly retained: Pick<Retained, "messagesOf">;
   readonly journal: Pick<Journal, "write" | "writeAll">;
   /** @returns false if it should be tried again */
   publishWill(session: Session, will: WillRow, timing?: WillTiming): boolean;
@@ -297,21 +301,18 @@ export class Sessions {
     return wasStored ? this.#context.journal.write(["end", clientId]) : undefined;
   }
 
-  /** Adds or changes a subscription of a connected session. The caller writes the change. */
+  /** Adds or changes a subscription. The caller saves it. */
   subscribe(
     session: Session,
     text: string,
     options: SubscriptionOptions,
-  ): { subscription: Subscription; change: Change } {
+  ): Subscription {
     const subscription = session.subscriptions.get(text) ??
       this.#addSubscription(session, text, options, this.#context.store.maxPhysicalOffset);
     session.outbox?.add(subscription);
     subscription.update(options);
-    if (subscription.share?.inherited.size) {
-      this.#joinInherited(session, subscription);
-      return { subscription, change: ["session", session.toRow()] };
-    }
-    return { subscription, change: ["subscribe", session.clientId, subscriptionRow(subscription)] };
+    if (subscription.share !== undefined) this.#joinInherited(session, subscription);
+    return subscription;
   }
 
   /** Adds an inherited subscription; see `inherited.ts`. The caller saves the session. */
@@ -447,8 +448,8 @@ export class Sessions {
       feed.sentEnd = sentEnd;
       feed.startOffset = startOffset ?? feed.startOffset;
     }
-    this.#restoreDeliveries(session, row);
     this.setExpiry(session, row.expirySeconds);
+    this.#restoreDeliveries(session, row);
     for (const subscription of session.subscriptions.values()) subscription.update();
     this.#goOffline(session, row.offlineSinceMs ?? nowMs);
     this.table.set(row.clientId, session);
@@ -457,13 +458,18 @@ export class Sessions {
     return session;
   }
 
-  /** Adds a row's memberships and messages in flight. */
+  /** Adds a row's memberships, retained messages and messages in flight. */
   #restoreDeliveries(session: Session, row: SessionRow): void {
     for (const [text, qos, id, retainAsPublished, firstMaster] of row.memberships ?? []) {
       if (session.subscriptions.has(text) || session.memberships?.has(text)) continue;
       const membership = this.join(session, text, subscriptionOptions(qos, id, false, retainAsPublished));
       membership.firstMaster = firstMaster;
       session.attach(membership, false);
+    }
+    for (const text of row.owedRetained ?? []) {
+      const subscription = session.subscriptions.get(text);
+      if (subscription === undefined || session.retained?.has(subscription)) continue;
+      session.oweRetained(subscription, repeatable(this.#context.retained.messagesOf(text), subscription));
     }
     for (const one of row.sending ?? []) {
       session.inFlight ??= new Map();
@@ -578,10 +584,30 @@ export class Sessions {
       if (changes.length === maxCount) break;
       moved.delete(feed);
       const owner = feed.isKept ? feed.reader.keptAs : undefined;
-      if (owner !== undefined) changes.push(["position", owner.clientId, owner.text, feed.position]);
+      if (owner === undefined) continue;
+      changes.push(
+        this.#endOfRetained(feed.reader) ?? ["position", owner.clientId, owner.text, feed.position],
+      );
     }
     journal.writeAll(changes);
   }
+
+  /** The change for a subscription whose last retained message is now acknowledged. */
+  #endOfRetained(reader: FeedReader): Change | undefined {
+    if (!(reader instanceof Subscription && reader.owesRetained)) return undefined;
+    const session = this.table.get(reader.clientId)!;
+    if (session.hasRetainedFor(reader)) return undefined;
+    reader.owesRetained = false;
+    return session.changeOf(reader);
+  }
+}
+
+/** Leaves out the messages with QoS 2, which the client may have had. */
+function* repeatable(
+  messages: Iterable<Message | undefined>,
+  { options }: Subscription,
+): Generator<Message | undefined> {
+  for (const message of messages) yield options.qos === 2 && message?.qos === 2 ? undefined : message;
 }
 
 /** The time of its next will or expiry; Infinity while it is connected. */

@@ -242,3 +242,26 @@ test(
     },
   ),
 );
+
+const LONG_MESSAGES = [
+  "mqttMaxPacketSize=20000000",
+  "maxMessageSize=20000000",
+  "mappedFileSizeCommitLog=67108864",
+];
+
+mastersTest(
+  "a message that fits no frame reaches the other masters",
+  LONG_MESSAGES,
+  async ({ a, b, add }) => {
+    const long = "0123456789".repeat(1_700_000);
+    const subscriber = await connect(b, "s");
+    await subscriber.subscribe("t");
+    const publisher = await connect(a, "p");
+    assert.equal(await publisher.publish("t", long, { retain: true }), 0);
+    await publisher.publish("t", "next");
+    assert.ok((await subscriber.received(1))[0] === long);
+    const late = await connect(await add("c"), "late");
+    await late.subscribe("t");
+    assert.ok((await late.received(1))[0] === long);
+  },
+);

@@ -188,6 +188,14 @@ mastersTest("a long message moves in pieces", ["mappedFileSizeCommitLog=16777216
   assert.ok((await allOf(await resume(b, "device"), b)).join() === long);
 });
 
+mastersTest("an unacknowledged retained message follows its session", [], async ({ set, a, b }) => {
+  const device = await connect(a, "device", SILENT);
+  await device.publish("t", "retained", { retain: true });
+  await device.subscribe("t");
+  await move(set, a);
+  assert.deepEqual(await allOf(await resume(b, "device"), b), ["retained"]);
+});
+
 mastersTest("an UNSUBSCRIBE drops the backlog that has moved", [], async ({ set, a, b }) => {
   await subscribeAndLeave(a, "device", ["t", "u"]);
   await (await connect(b, "p")).publishAll("u", numbered(5));
