@@ -23,6 +23,7 @@ import type { ConsumerOffsets } from "./consumer_offsets.ts";
 import type { FormerOffsets } from "./former_offsets.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { OffsetResets } from "./offset_resets.ts";
+import { isCompacted } from "../topics/compaction.ts";
 import type { Topics } from "../topics/topics.ts";
 
 export interface ConsumerOffsetOptions {
@@ -88,9 +89,12 @@ function handleQuery(options: ConsumerOffsetOptions, request: Request): Response
   options.former?.onQuery(consumerGroup, topic, queueId);
   const minOffset = options.minOffset(topic, queueId);
   if (minOffset <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
+  const config = options.topics.get(topic);
+  // A compacted topic is a table, which is complete only from its start.
+  if (config !== undefined && isCompacted(config)) return found(minOffset);
   if (options.hasJoined?.(topic)) return found(minOffset);
   const maxOffset = options.maxOffset(topic, queueId);
-  if (minOffset >= maxOffset && options.topics.get(topic) !== undefined) return found(maxOffset);
+  if (minOffset >= maxOffset && config !== undefined) return found(maxOffset);
   throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored: the group may be new");
 }
 

@@ -13,7 +13,7 @@ import { ManualClock } from "../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../harness/memory_connection.ts";
 import { MemoryFiles } from "../../../harness/memory_files.ts";
 
-function setUp() {
+function setUp(attributes = new Map<string, string>()) {
   const offsets = ConsumerOffsets.open({
     files: new MemoryFiles(),
     directory: "/config",
@@ -22,7 +22,7 @@ function setUp() {
   });
   const moved = new DataVersion(0, 1000, 7);
   const state = { minOffset: 0, maxOffset: 9, isHot: true, serverSideResetOffset: true };
-  const topic = topicConfig("t", { readQueueNums: 4, writeQueueNums: 8 });
+  const topic = topicConfig("t", { readQueueNums: 4, writeQueueNums: 8, attributes });
   const table = new Map(consumerOffsetHandlers({
     offsets,
     resets: {
@@ -84,6 +84,13 @@ describe("QUERY_CONSUMER_OFFSET", () => {
       assert.equal((await query({ setZeroIfNotFound: "false" })).code, ResponseCode.QUERY_NOT_FOUND);
       assert.equal((await query({ topic: "unknown" })).code, ResponseCode.QUERY_NOT_FOUND);
     }
+  });
+
+  test("starts a new group of a compacted topic at its oldest key", async () => {
+    const { query, state } = setUp(new Map([["cleanup.policy", "COMPACTION"]]));
+    Object.assign(state, { isHot: false, minOffset: 3 });
+    assert.deepEqual((await query()).fields, { offset: "3" });
+    assert.equal((await query({ setZeroIfNotFound: "false" })).code, ResponseCode.QUERY_NOT_FOUND);
   });
 
   test("answers QUERY_NOT_FOUND to a new group otherwise", async () => {
