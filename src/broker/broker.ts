@@ -119,6 +119,9 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
   await parts.catalog?.start();
   options.stopping?.throwIfAborted();
   await openServers(parts, dispatch, operations, options);
+  // The servers have added the last holders of log files.
+  parts.resumeDeletion();
+  onStop(() => parts.store.pauseDeletion());
   // Answer the long polls before the ports close.
   onStop(() => parts.catalog?.stop());
   onStop(() => parts.hold.stop());

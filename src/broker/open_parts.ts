@@ -9,9 +9,7 @@ import { Catalog } from "./catalog/catalog.ts";
 import { noteStartSinceRestore, SetReplica } from "./catalog/set_replica.ts";
 import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
-import { firstWaitingOffset } from "./copies/first_waiting.ts";
 import { Leftovers } from "./copies/leftovers.ts";
-import { WaitingRescue } from "./copies/waiting_rescue.ts";
 import { openDedup } from "./dedup/open.ts";
 import { openDurability } from "./durability/open.ts";
 import { appendTargets, openRole, type Role } from "./replication/acting_master/open.ts";
@@ -38,6 +36,7 @@ import { fastIntakeOf } from "./send/intake.ts";
 import { openStats } from "./stats/open.ts";
 import { openStoreAndTopics } from "./topics/open.ts";
 import { openStaticTopics } from "./topics/static/open.ts";
+import { openTransactionsHolder } from "./transactions/holder.ts";
 import { openTransactions } from "./transactions/open.ts";
 
 export interface PartsOptions
@@ -118,24 +117,12 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const serviceStore = membership?.serviceStore ?? store;
   const targets = appendTargets(context, serviceStore, durability, route);
   const { delay, timers, asStored } = openSchedule(context, {
+    store,
     topics,
     deletedTopics,
     unreadable,
     isHandedOver: (waiting): boolean => mirrors.isHandedOver(waiting),
   }, targets);
-  store.holders.add({
-    name: "delayed messages",
-    firstNeededOffset: () =>
-      store.tiers?.isLocal !== false && retentions.longestMs() > defaultMs() &&
-        store.refusalOf("copy")?.reason !== "DISK_FULL"
-        ? delay.firstLogOffset()
-        : Infinity,
-  });
-  store.holders.add({
-    name: "timed messages and open transactions",
-    firstNeededOffset: () =>
-      store.diskHealth().isCrowded ? Infinity : firstWaitingOffset(store, timers, offsets),
-  });
   const transactionParts = {
     isSlave,
     deletedTopics,
@@ -157,6 +144,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   };
   const transactions = openTransactions({ ...transactionParts, store: serviceStore });
   onStop(() => transactions.stop());
+  store.holders.add(openTransactionsHolder({ ...transactions, clock, store, offsets, settings }));
   const pop = openPop(context, {
     store,
     topics,
@@ -195,6 +183,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     clients,
     statistics,
     delay,
+    timers,
     deletedTopics,
   };
   const leftovers = new Leftovers({ ...copyParts, pop });
@@ -288,21 +277,6 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     lacksAccessLease: access.lacksAccessLease,
     catalogObstacle: access.catalogObstacle,
   });
-  const rescue = new WaitingRescue({
-    clock,
-    store,
-    topics,
-    deletedTopics,
-    delay,
-    timers,
-    transactions: transactions.transactions,
-    isHandedOver: mirrors.isHandedOver,
-    isSlave,
-    onLost: (losses, isEarly) => health.deleted.countWaiting(losses, isEarly),
-  });
-  onStop(() => rescue.stop());
-  resumeDeletion();
-  onStop(() => store.pauseDeletion());
   const fastPuts = new FastPuts({
     settings,
     clock,
@@ -325,6 +299,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     ...role,
     brokerName,
     config,
+    resumeDeletion,
     configBlackList,
     space: (path: string) => files.space(path),
     retentions,

@@ -30,7 +30,6 @@ import {
   type DeletionWatcher,
   type EncodedMessage,
   type EncodedParts,
-  type LogFileWatcher,
   type MessageDraft,
   StoreCorruptError,
   StoreRefusedError,
@@ -41,7 +40,7 @@ export type { StoreOptions };
 export class MessageStore extends StoreReads {
   readonly directory: StoreDirectory;
   /** Everything that needs old log files. */
-  readonly holders: Pick<LogHolders, "add" | "hold" | "askMaster">;
+  readonly holders: Pick<LogHolders, "add" | "hold" | "askMaster" | "secureCopies">;
   readonly #parts: StoreParts;
   #closed: Promise<void> | undefined;
   #cut: LogCut | undefined;
@@ -373,10 +372,6 @@ export class MessageStore extends StoreReads {
   /** See `hangingSync`. */
   get hangingSync(): string | undefined {
     return hangingSync(this.#parts.flusher);
-  }
-
-  watchLogFiles(watcher: LogFileWatcher): void {
-    this.#parts.expiry.watcher = watcher;
   }
 
   /** Keeps all log files, as while a broker opens the parts that hold them. @returns a function that ends this */

@@ -243,13 +243,6 @@ export type DeletionPlace = "log" | "tier";
  */
 export type DeletionWatcher = (place: DeletionPlace) => Promise<EndDeletion>;
 
-/**
- * Awaited just before the log file that ends at `endOffset` is deleted. If it rejects, the file stays even on a full
- * disk. The function that it returns is called once the file is gone; `isEarly` if it had not expired.
- * @param isFull sends are rejected for lack of room
- */
-export type LogFileWatcher = (endOffset: number, isFull: boolean) => Promise<(isEarly: boolean) => void>;
-
 /** How long topics are kept. The answers may change at any time. */
 export interface RetentionRules {
   /** Undefined for a topic that is kept as long as the store keeps messages anyway. */

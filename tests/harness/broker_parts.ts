@@ -174,6 +174,7 @@ export class BrokerParts {
     const targets = appendTargets(context, store, durability, () => Promise.resolve(undefined));
     const withSmallWheel = { ...targets, timers: { ...targets.timers, slotCount: TIMER_SLOTS } };
     const { delay, timers, asStored } = openSchedule(context, {
+      store,
       topics,
       deletedTopics: { ends: new Map() },
       unreadable,

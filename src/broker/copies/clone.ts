@@ -5,7 +5,13 @@ import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
 import { asResponseError } from "../durability/put_outcome.ts";
 import type { CopyParts } from "./parts.ts";
 import { storeForPops, storeForPulls } from "./store_copy.ts";
-import { copiesIn, delayedMessages, type Unfinished, unfinishedRetries } from "./unfinished.ts";
+import {
+  carriedRetries,
+  copiesIn,
+  delayedMessages,
+  type Unfinished,
+  unfinishedRetries,
+} from "./unfinished.ts";
 
 /**
  * Call it in the turn in which the offsets are cloned: the source may be running.
@@ -27,6 +33,7 @@ export async function cloneCopies(
   const pulled = [...unfinishedRetries(parts, from, [retryTopicOf(from)]), ...delayedRetries(parts, from)];
   let count = 0;
   try {
+    pulled.push(await carriedRetries(parts, from));
     for (const [queues, storeCopy] of [[popped, storeForPops], [pulled, storeForPulls]] as const) {
       for (const queue of queues) {
         for await (const { record, origin } of copiesIn(parts, queue)) {

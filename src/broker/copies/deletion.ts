@@ -6,7 +6,7 @@ import { originOfRecord, retryTopicsOf, wasDeleted } from "../../protocol/messag
 import { parseProperties, Property } from "../../protocol/message/properties.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import type { CopyParts } from "./parts.ts";
-import { copiesIn, delayedMessages, recordsIn, unfinishedRetries } from "./unfinished.ts";
+import { carriedRetries, copiesIn, delayedMessages, recordsIn, unfinishedRetries } from "./unfinished.ts";
 
 /** The retries of groups that pull are mixed with other messages, so each must be read. */
 const MAX_READ_MS = 2000;
@@ -33,7 +33,8 @@ async function* originsOfWaiting(parts: CopyParts, topic: string): AsyncGenerato
   const { offsets, clients, deletedTopics, clock } = parts;
   const groups = new Set([...offsets.groupsOf(topic).map(groupOfName), ...clients.groupsSubscribedTo(topic)]);
   for (const group of groups) {
-    for (const queue of unfinishedRetries(parts, group, retryTopicsOf(topic, group))) {
+    const due = unfinishedRetries(parts, group, retryTopicsOf(topic, group));
+    for (const queue of [...due, await carriedRetries(parts, group)]) {
       for await (const { origin } of copiesIn(parts, queue)) yield origin;
     }
   }

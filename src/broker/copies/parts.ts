@@ -12,6 +12,7 @@ import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
 import type { DelayDelivery } from "../schedule/delay_delivery.ts";
+import type { Timers } from "../schedule/timers.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
@@ -27,6 +28,7 @@ export interface CopyParts {
   readonly clients: Clients;
   readonly statistics: Statistics;
   readonly delay: Pick<DelayDelivery, "progress">;
+  readonly timers: Pick<Timers, "unitsInWheel">;
   readonly pop: PopConsumption;
   readonly settings: () => BrokerSettings;
 }

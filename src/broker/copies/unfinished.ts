@@ -2,6 +2,7 @@
 /** The copies that a group has not finished, queue by queue. */
 import { Slices } from "../../base/loop/slices.ts";
 import { originOfRecord, wasDeleted } from "../../protocol/message/copies.ts";
+import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
@@ -9,6 +10,7 @@ import { normalTopicOf, retryTopicOf } from "../../protocol/message/retry_topic.
 import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import type { GroupQueue } from "../pop/cursors/cursor.ts";
 import { messageAt } from "../queue_records.ts";
+import { TIMER_TOPIC } from "../schedule/timer_request.ts";
 import type { CopyParts } from "./parts.ts";
 
 const READ_COUNT = 32;
@@ -55,6 +57,21 @@ export function delayedMessages({ delay }: CopyParts): Omit<Unfinished, "group">
   return delay.progress().map(({ level, offset, maxOffset }) => (
     { topic: SCHEDULE_TOPIC, queueId: level - 1, pending: [], next: offset, end: maxOffset }
   ));
+}
+
+/** A group's delayed retries that were carried out of their log file, and wait as timers. Rejects with read errors. */
+export async function carriedRetries(
+  { clock, store, timers }: CopyParts,
+  group: string,
+): Promise<Unfinished> {
+  const slices = new Slices(clock);
+  const pending: number[] = [];
+  for (const unit of timers.unitsInWheel(javaHashCode(retryTopicOf(group)), () => Infinity)) {
+    const record = unit && await store.fetchMessage(unit.physicalOffset, unit.messageBytes);
+    if (record?.topic === TIMER_TOPIC) pending.push(record.queueOffset);
+    if (slices.isOver) await slices.pause();
+  }
+  return { topic: TIMER_TOPIC, group, queueId: 0, pending: pending.sort((a, b) => a - b), next: 0, end: 0 };
 }
 
 export function countOf({ pending, next, end }: Unfinished): number {

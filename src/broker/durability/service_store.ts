@@ -10,6 +10,7 @@ export type ServiceStore = Pick<
   | "flushedOffset"
   | "getMessages"
   | "isHot"
+  | "logOffsetFrom"
   | "maxOffset"
   | "maxPhysicalOffset"
   | "minOffset"

@@ -2,7 +2,7 @@
 /**
  * Counts and logs, per group, the messages that were deleted before the group had finished them. The counts are
  * kept in `rmq/deleted_unread.json`, and go with the group. Messages that its filter would have skipped count too.
- * Delayed, timed and half messages that never reached their topic are counted for that topic, and go with it.
+ * A file of 0.3.0 may also count, by topic, the delayed, timed and half messages that that version deleted.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
@@ -12,11 +12,9 @@ import { printable } from "../../base/text/printable.ts";
 import type { GroupSymptom, TopicSymptom } from "../../protocol/bodies/broker_health.ts";
 import { asArray, asInteger, asObject, asText } from "../../protocol/bodies/json_fields.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
-import { parentOrSelf } from "../../protocol/lite.ts";
 import { ALL_MQTT_SESSIONS, mqttNameOf, type SubscriberLoss } from "../../protocol/mqtt_groups.ts";
 import { RESERVE_TIME } from "../../protocol/retention.ts";
 import type { BrokerContext } from "../context.ts";
-import type { WaitingLoss } from "../copies/waiting_rescue.ts";
 import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 import { positionOf, positionsOf, type PositionSources } from "../diagnostics/positions.ts";
 import { isStillSubscribed } from "../offsets/admin_offset.ts";
@@ -79,13 +77,6 @@ export class DeletedUnread {
   /** The messages that were deleted before they had reached their topic. */
   waitingLosses(): Loss[] {
     return this.#kept().filter(({ group }) => group === NO_GROUP);
-  }
-
-  countWaiting(losses: readonly WaitingLoss[], isEarly: boolean): void {
-    for (const { origin, group = NO_GROUP, count } of losses) {
-      this.#record({ group, topic: parentOrSelf(origin), count }, isEarly ? "deletedForSpace" : "expired");
-    }
-    if (losses.length > 0) this.#saveSoon();
   }
 
   #saveSoon(): void {
@@ -189,7 +180,7 @@ export class DeletedUnread {
     let count = Math.max(0, start - Math.max(next, store.retention.reportedOffset(topic, queueId)));
     for (const offset of pop.cursors.find(topic, group, queueId)?.pending.keys() ?? []) {
       if (offset >= Math.min(start, next)) break;
-      if (offset >= floor) count++;
+      if (offset >= floor && !pop.leased.has({ topic, queueId }, offset)) count++;
     }
     return count;
   }
@@ -198,7 +189,7 @@ export class DeletedUnread {
     const key = `${cause} ${keyOf({ group, topic })}`;
     const known = this.#losses.get(key);
     const lastMs = this.#options.clock.nowMs();
-    const hasRetention = cause === "expired" && group !== NO_GROUP &&
+    const hasRetention = cause === "expired" &&
       this.#options.store.retention.rules.msOf(topic) !== undefined;
     const how = cause === "expired"
       ? `expired (${hasRetention ? RESERVE_TIME : "fileReservedTime"})`
@@ -212,11 +203,6 @@ export class DeletedUnread {
         `{count} messages ${how} before MQTT sessions had consumed them, such as {example}`,
         details,
       );
-    } else if (group === NO_GROUP) {
-      logger.error(`{count} delayed, timed or half messages of {topic} ${how} while they waited`, {
-        count,
-        topic,
-      });
     } else if (isLogged) {
       const details = { count, topic, group };
       logger.error(`{count} messages of {topic} ${how} before the group {group} had consumed them`, details);

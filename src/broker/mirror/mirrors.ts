@@ -31,7 +31,7 @@ import { mirrorMetrics } from "./metrics.ts";
 import type { MirrorParts } from "./parts.ts";
 import { type LinkState, MirrorRows } from "./rows.ts";
 import { appendMirrored, checkStreams, openStreams, readAgain } from "./streams.ts";
-import { ownDeliveriesOf, release } from "./waiting.ts";
+import { carryHeld, ownDeliveriesOf, release } from "./waiting.ts";
 
 /** The journal is closed after a failed write, and until a new master has confirmed its log. */
 const REOPEN_MS = 60_000;
@@ -59,6 +59,23 @@ export class Mirrors {
 
   constructor(parts: Omit<MirrorParts, "rows">) {
     this.#parts = { ...parts, rows: new MirrorRows(parts) };
+    const { store, rows } = this.#parts;
+    store.holders.add(rows.holder());
+    store.holders.add({
+      name: "the waiting messages of mirrors",
+      firstNeededOffset: () =>
+        Math.min(
+          ...store.queueIdsOf(MIRROR_WAITING_TOPIC).map((id) =>
+            store.logOffsetFrom(MIRROR_WAITING_TOPIC, id, 0)
+          ),
+        ),
+      carryForward: async (endOffset) => {
+        if (!this.#isMaster) throw new Error("the broker is starting or stopping");
+        for (const state of rows.isDamaged ? [] : rows.all()) {
+          await carryHeld(this.#parts, state, endOffset, () => this.#releasing.has(state.link.number));
+        }
+      },
+    });
   }
 
   /** Only for a master. An open journal keeps itself from expiring, also while no mirror runs. */

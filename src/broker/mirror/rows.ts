@@ -11,6 +11,7 @@ import { MIRROR_STATE_TOPIC } from "../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { statusName } from "../durability/put_outcome.ts";
+import type { LogHolder } from "../../store/cleaning/holders.ts";
 import { StateJournal, type StateJournalOptions } from "../state/state_journal.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -50,6 +51,19 @@ export class MirrorRows {
   constructor(options: Omit<StateJournalOptions, "topic" | "owner">) {
     const owner = { snapshot: () => this.#snapshot(), onAppended() {}, onLost() {} };
     this.#journal = new StateJournal({ ...options, topic: MIRROR_STATE_TOPIC, owner });
+  }
+
+  /** Whether the journal can never be read. */
+  get isDamaged(): boolean {
+    return this.#isDamaged;
+  }
+
+  holder(): LogHolder {
+    const holder = this.#journal.holder("the positions of mirrors", () => {});
+    return {
+      ...holder,
+      firstNeededOffset: (isEarly) => this.#isDamaged ? Infinity : holder.firstNeededOffset(isEarly),
+    };
   }
 
   /** Like `reopen`, for callers that ask with each message: it does not repeat a read that has failed. */

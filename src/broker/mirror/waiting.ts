@@ -5,6 +5,7 @@
  * *releases* those that have not arrived: it hands them to this broker's timers.
  */
 import { Buffer } from "node:buffer";
+import { bisect } from "../../base/collections/bisect.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import type { Link, Released } from "../../protocol/bodies/mirror.ts";
 import { isMirrored, mirrorMark, sourceOffsetOf } from "../../protocol/message/mirror_mark.ts";
@@ -15,6 +16,7 @@ import { decodeRecords, requireRecord } from "../../protocol/message/records.ts"
 import { SysFlag, TRANSACTION_MASK } from "../../protocol/message/sys_flag.ts";
 import { refused } from "../../protocol/response_error.ts";
 import { draftOfRecord, realPlaceOf } from "../../store/record_draft.ts";
+import type { AppendKind } from "../../store/types.ts";
 import { TIMER_REQUESTS } from "../schedule/delay_levels.ts";
 import { slotTimeOf, TIMER_TOPIC, timerDraft } from "../schedule/timer_request.ts";
 import { PrivateQueue } from "../state/private_queue.ts";
@@ -58,11 +60,54 @@ export function holdWaiting(
   for (const record of records) {
     const slotMs = Number(new PropertyText(record.properties).get(Property.TIMER_OUT_MS)) || 0;
     const dueMs = (record.topic === TIMER_TOPIC ? slotMs : record.storeTimestampMs) + delayMs;
-    const lengths = measureRecord(record);
-    const bytes = Buffer.allocUnsafe(lengths.totalBytes);
-    writeRecord(bytes, 0, record, lengths, record);
-    queue.append(bytes, new Map([[DUE_MS, String(dueMs)]]));
+    hold(queue, record, dueMs);
   }
+}
+
+function hold(queue: PrivateQueue, record: MessageRecord, dueMs: number, kind?: AppendKind): void {
+  const lengths = measureRecord(record);
+  const bytes = Buffer.allocUnsafe(lengths.totalBytes);
+  writeRecord(bytes, 0, record, lengths, record);
+  queue.append(bytes, new Map([[DUE_MS, String(dueMs)]]), kind);
+}
+
+/** Holds the pending records before a log offset again, and lets the link begin after them. */
+export async function carryHeld(
+  parts: MirrorParts,
+  state: LinkState,
+  endOffset: number,
+  isReleasing: () => boolean,
+): Promise<void> {
+  const { store, rows } = parts;
+  const { number, heldOffset, releasedOffset } = state.link;
+  const queue = new PrivateQueue(parts, MIRROR_WAITING_TOPIC, number);
+  const end = bisect(
+    queue.minOffset,
+    queue.maxOffset,
+    (at) => store.logOffsetFrom(queue.topic, number, at) < endOffset,
+  );
+  if (end <= heldOffset) return;
+  const requireUnchanged = () => {
+    rows.requireCurrent(state);
+    if (isReleasing() || state.link.releasedOffset !== releasedOffset) {
+      throw new Error("a cutover is running");
+    }
+  };
+  const from = await resumeOffset(parts, state.link);
+  for await (const { offset, record, properties, dueMs } of pendingOf(parts, state.link, end)) {
+    requireUnchanged();
+    // A recall may precede the carried copy of its message, which is still to be released.
+    const isRecall = properties.has(Property.TIMER_DEL_UNIQKEY) &&
+      state.link.releaseTimerOffset !== undefined;
+    if (offset >= from || isRecall) hold(queue, record, dueMs, "carry");
+  }
+  await store.holders.secureCopies();
+  requireUnchanged();
+  const { link } = state;
+  link.heldOffset = end;
+  link.releasedOffset = Math.max(releasedOffset, end);
+  rows.put(state, { link });
+  await rows.stored();
 }
 
 /** Schedules each held message once, however often it is interrupted and repeated. @throws ResponseError */

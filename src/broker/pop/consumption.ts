@@ -37,6 +37,7 @@ import { Deadlines } from "./cursors/deadlines.ts";
 import { adoptOrderedPops } from "./apache/order_file.ts";
 import { GroupStarts, type GroupStartsOptions } from "./group_starts.ts";
 import { PopHold } from "./hold.ts";
+import { LeasedCopies } from "./leased_copies.ts";
 import { LoneDeliveries, type LoneDeliveriesOptions } from "./lone_deliveries.ts";
 import { appendDeadLetter } from "../send/send_back.ts";
 import { PopCounts } from "./pop_counts.ts";
@@ -100,6 +101,7 @@ export interface PopTimers {
 export class PopConsumption {
   readonly modes: RequestModes;
   readonly cursors: Cursors;
+  readonly leased: LeasedCopies;
   readonly starts: GroupStarts;
   readonly definitions: GroupDefinitions;
   readonly members: Members;
@@ -159,6 +161,9 @@ export class PopConsumption {
       onDeadline: (cursor, dueMs) => this.#deadlines.watch(cursor, dueMs),
     });
     const { cursors, counts } = this;
+    const leased = new LeasedCopies({ ...options, store: log, cursors });
+    this.leased = leased;
+    log.holders.add(leased);
     const wakeGroup = (topic: string, group: string) => this.#wakeGroup(topic, group);
     this.definitions = new GroupDefinitions(options);
     this.members = new Members({
@@ -198,7 +203,15 @@ export class PopConsumption {
     this.retries = retries;
     this.#deadlines = new Deadlines({
       clock,
-      store,
+      store: {
+        getMessages: (topic, queueId, offset, limits) =>
+          leased.read(
+            { topic, queueId },
+            offset,
+            limits.maxCount,
+            () => store.getMessages(topic, queueId, offset, limits),
+          ),
+      },
       cursors,
       retries,
       storeDeadLetter: options.isSlave
@@ -214,6 +227,7 @@ export class PopConsumption {
     });
     this.reader = new PopReader({
       store,
+      leased,
       offsets: options.offsets,
       statistics: options.statistics,
       clock,

@@ -21,6 +21,7 @@ import { type Leased, NO_KEY } from "./cursors/lease.ts";
 import { type NextInLine, nextInLine } from "./cursors/next_in_line.ts";
 import { MAX_DISTANCE, Selection } from "./cursors/selection.ts";
 import { byteCountOf, type Fetched, fetchRuns, type Run, runsOf } from "./fetch.ts";
+import type { LeasedCopies } from "./leased_copies.ts";
 import type { LoneDeliveries } from "./lone_deliveries.ts";
 import { hasLookedFarEnough, holdsTooMany, lookAheadCount, type PendingLimits } from "./pending_limits.ts";
 import type { PopCounts } from "./pop_counts.ts";
@@ -44,6 +45,7 @@ const logger = getLogger(["rmq", "pop"]);
 
 export interface PopReaderOptions {
   store: ReadableQueues;
+  leased: Pick<LeasedCopies, "read" | "has">;
   offsets: Pick<ConsumerOffsets, "commit" | "takeReset" | "hasPendingReset">;
   cursors: Cursors;
   retries: Pick<Retries, "isForeign">;
@@ -169,15 +171,17 @@ export class PopReader {
     try {
       fetched = fetchRuns(
         runs,
-        ({ offset, count }) => {
+        ({ offset, count, isNew }) => {
           // Only a look-ahead reads more than the response can take.
           const isBulk = count > query.maxCount;
-          return this.#get(topic, queueId, offset, {
-            maxCount: count,
-            filter,
-            maxDistance: MAX_DISTANCE,
-            isBulk,
-          });
+          const read = () =>
+            this.#get(topic, queueId, offset, {
+              maxCount: count,
+              filter,
+              maxDistance: MAX_DISTANCE,
+              isBulk,
+            });
+          return isNew ? read() : this.#options.leased.read(queue, offset, count, read);
         },
       );
     } catch (error) {
@@ -262,6 +266,7 @@ export class PopReader {
     const cursor = cursors.find(topic, asker.group, queueId);
     const { plan, isBlocked } = this.#selectionOf(asker, topic, cursor, 1, true);
     if (isBlocked) return undefined;
+    if (plan.length > 0 && this.#options.leased.has({ topic, queueId }, plan[0])) return plan[0];
     return Math.max(plan[0] ?? cursors.nextOf(topic, asker.group, queueId), store.minOffset(topic, queueId));
   }
 

@@ -3,6 +3,8 @@
  * Delivers delayed messages by copying them from their level's queue to their destination. Progress is one
  * queue offset per level, in `config/delayOffset.json`. It advances when a copy is stored and is saved once
  * the copy is flushed, so a crash may duplicate messages but skips none. [RMQ ScheduleMessageService]
+ *
+ * A message whose log file is deleted first waits on as a timed message, because its queue must stay sorted.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
@@ -14,6 +16,7 @@ import type { MessageRecord } from "../../protocol/message/record.ts";
 import { SCHEDULE_TOPIC } from "../../store/dispatch/queue_tags.ts";
 import {
   type Appended,
+  type AppendKind,
   type MessageDraft,
   MessageIllegalError,
   StoreRefusedError,
@@ -28,6 +31,7 @@ import {
   recordPlace,
   type UnreadablePlaces,
 } from "../state/unreadable_places.ts";
+import type { CarryMark } from "./carry_mark.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -50,6 +54,7 @@ export interface DelayStore {
     queueId: number,
     queueOffset: number,
   ): { physicalOffset: number; tagsCode: number } | undefined;
+  logOffsetFrom(topic: string, queueId: number, queueOffset: number): number;
   readMessage(physicalOffset: number): MessageRecord | undefined;
 }
 
@@ -61,7 +66,10 @@ export interface DelayDeliveryOptions {
   clock: Clock;
   unreadable: Pick<UnreadablePlaces, "watch">;
   /** Stores a message that is due. @throws StoreRefusedError, MessageIllegalError */
-  append: (draft: MessageDraft) => Appended;
+  append: (draft: MessageDraft, kind: AppendKind) => Appended;
+  /** Makes a timed message of the copy for the destination. @throws if timers are off */
+  asTimed: (draft: MessageDraft, dueMs: number) => MessageDraft;
+  markOf: (level: number) => CarryMark;
   /** Whether a message has ended while it waited, as a retry does when its group is deleted. */
   isDropped?: (message: MessageRecord) => boolean;
   delayLevelsMs: readonly number[];
@@ -154,15 +162,25 @@ export class DelayDelivery {
   /** The log offset of the first message that is not delivered yet; Infinity if none waits. @throws read errors */
   firstLogOffset(): number {
     const { store } = this.#options;
-    const entries = this.#levels.map(({ level, offset }) =>
-      store.queueEntry(SCHEDULE_TOPIC, level - 1, offset)
+    const removed = new Map(this.#removedLevels);
+    const offsets = store.queueIdsOf(SCHEDULE_TOPIC).map((queueId) =>
+      store.logOffsetFrom(
+        SCHEDULE_TOPIC,
+        queueId,
+        this.#levels[queueId]?.offset ?? removed.get(queueId + 1) ?? 0,
+      )
     );
-    return Math.min(...entries.map((entry) => entry?.physicalOffset ?? Infinity));
+    return Math.min(...offsets);
   }
 
-  /** Whether the copy of a message of the schedule topic is appended, or the message is skipped. */
-  hasPassed(queueId: number, queueOffset: number): boolean {
-    return queueOffset < this.#levels[queueId].nextOffset;
+  /** See `LogHolder.carryForward`. */
+  async carryForward(endOffset: number): Promise<void> {
+    while (this.firstLogOffset() < endOffset) {
+      for (const level of this.#levels) {
+        if (this.#periodicTimers.length === 0) throw new Error("the broker is starting or stopping");
+        await level.carrySome(endOffset);
+      }
+    }
   }
 
   /** The table as it is saved and sent to slaves. */
@@ -268,6 +286,9 @@ class Level {
   #isStopped = false;
   #hasFailed = false;
   #watch: PlaceWatch;
+  readonly #mark: CarryMark;
+  /** Called when no copy is in flight any more. */
+  #onSettled = () => {};
 
   /** @param onResumed called after a delivery between polls, which may have changed `nextDueMs` */
   constructor(
@@ -284,10 +305,7 @@ class Level {
     this.#options = options;
     this.#onResumed = onResumed;
     this.#watch = options.unreadable.watch();
-  }
-
-  get nextOffset(): number {
-    return this.#nextOffset;
+    this.#mark = options.markOf(level);
   }
 
   start(): void {
@@ -322,7 +340,27 @@ class Level {
     }
   }
 
-  #deliverDue(slices: Slices): void {
+  /** Stores copies of the messages before a log offset, for one time slice. Rejects if one is refused. */
+  async carrySome(endOffset: number): Promise<void> {
+    const { store, clock } = this.#options;
+    const logOffsetOf = (offset: number) => store.logOffsetFrom(SCHEDULE_TOPIC, this.level - 1, offset);
+    if (logOffsetOf(this.offset) >= endOffset) return;
+    const from = this.#nextOffset;
+    try {
+      this.#deliverDue(new Slices(clock), endOffset);
+    } finally {
+      if (this.#nextOffset > from) this.#mark.append(Math.min(endOffset, logOffsetOf(this.#nextOffset)));
+    }
+    if (this.#inFlightCount > 0) {
+      await new Promise<void>((resolve) => {
+        this.#onSettled = resolve;
+      });
+    }
+    await nextTurn();
+  }
+
+  /** @param carryEnd the messages before this log offset leave the queue, even if they are not due */
+  #deliverDue(slices: Slices, carryEnd = 0): void {
     const { store, clock } = this.#options;
     const queueId = this.level - 1;
     const minOffset = store.minOffset(SCHEDULE_TOPIC, queueId);
@@ -340,13 +378,19 @@ class Level {
       this.#hasMore = this.#nextOffset - this.offset >= MAX_IN_FLIGHT;
       if (this.#hasMore) return;
       const entry = this.#entry(this.#nextOffset);
-      if (entry !== "GIVEN_UP") {
-        if (entry !== undefined && !this.#isDue(entry.tagsCode, clock.nowMs())) {
-          this.nextDueMs = entry.tagsCode;
+      if (typeof entry === "object" && entry.physicalOffset < this.#mark.offset) this.#skip();
+      else if (entry !== "GIVEN_UP") {
+        const isCarried = entry !== undefined && entry.physicalOffset < carryEnd;
+        const waitsUntilMs = entry && !this.#isDue(entry.tagsCode, clock.nowMs())
+          ? entry.tagsCode
+          : undefined;
+        if (waitsUntilMs !== undefined && !isCarried) {
+          this.nextDueMs = waitsUntilMs;
           return;
         }
+        if (carryEnd > 0 && entry !== undefined && !isCarried) return;
         const message = entry && this.#message(this.#nextOffset, entry.physicalOffset);
-        if (message !== "GIVEN_UP") this.#deliver(message);
+        if (message !== "GIVEN_UP") this.#deliver(message, isCarried ? "carry" : "copy", waitsUntilMs);
       }
       // Old messages may need slow disk reads.
       if (!slices.isOver) continue;
@@ -407,7 +451,7 @@ class Level {
   }
 
   /** Stores the copy of the message at `#nextOffset`. @throws if the store can't accept it now */
-  #deliver(message: MessageRecord | undefined): void {
+  #deliver(message: MessageRecord | undefined, kind: AppendKind, waitsUntilMs: number | undefined): void {
     const offset = this.#nextOffset;
     if (message !== undefined && this.#options.isDropped?.(message)) return this.#skip();
     const draft = message && restore(message);
@@ -421,9 +465,10 @@ class Level {
     }
     let appended: Appended;
     try {
-      appended = this.#options.append(draft);
+      const { append, asTimed } = this.#options;
+      appended = append(waitsUntilMs === undefined ? draft : asTimed(draft, waitsUntilMs), kind);
     } catch (error) {
-      if (!(error instanceof MessageIllegalError)) throw error;
+      if (!(error instanceof MessageIllegalError) || waitsUntilMs !== undefined) throw error;
       logger.error("delay level {level}: skipping a message: {error}", { level: this.level, error });
       this.#skip();
       return;
@@ -445,6 +490,7 @@ class Level {
     else if (this.#inFlightCount === 0) this.offset = this.#nextOffset;
     else if (offset + 1 > this.offset && offset < this.#nextOffset) this.offset = offset + 1;
     if (this.#hasMore && this.offset === this.#nextOffset) this.#resumeLater();
+    if (this.#inFlightCount === 0) this.#onSettled();
   }
 }
 

@@ -6,7 +6,7 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { Property } from "../../protocol/message/properties.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { type Appended, type MessageDraft, QueueRefusedError } from "../../store/types.ts";
+import { type Appended, type AppendKind, type MessageDraft, QueueRefusedError } from "../../store/types.ts";
 import { slotTimeOf, TIMER_TOPIC, timerDraft } from "./timer_request.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -86,10 +86,10 @@ export class DueMessages {
   }
 
   /**
-   * A due message was acknowledged, so it is stored although sends have stopped: forced deletion comes next.
+   * A due message was acknowledged, so it is stored although sends have stopped.
    * @throws StoreRefusedError, MessageIllegalError
    */
-  append(store: Pick<MessageStore, "append">, given: MessageDraft): Appended {
+  append(store: Pick<MessageStore, "append">, given: MessageDraft, kind: AppendKind = "copy"): Appended {
     const { topics, clock, settings } = this.#options;
     const draft = toReadQueue(topics, given);
     const queue = this.#failing.size === 0 ? undefined : queueOf(draft);
@@ -98,7 +98,7 @@ export class DueMessages {
       return this.#defer(store, draft, failing);
     }
     try {
-      const appended = store.append(draft, "copy");
+      const appended = store.append(draft, kind);
       if (failing !== undefined) this.#failing.delete(queue!);
       return appended;
     } catch (error) {

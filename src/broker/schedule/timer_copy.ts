@@ -11,7 +11,7 @@ import type { MessageRecord } from "../../protocol/message/record.ts";
 import { CRC_ITEM_BYTES } from "../../protocol/message/record_crc.ts";
 import { MAX_PROPERTIES_BYTES, type MessageDraft } from "../../store/types.ts";
 import { draftOfRecord, realPlaceOf } from "../../store/record_draft.ts";
-import { TIMER_TOPIC } from "./timer_request.ts";
+import { TIMER_TOPIC, timerDraft } from "./timer_request.ts";
 
 /** The enqueue time of a message that bypassed the wheel: Java's Long.MAX_VALUE. */
 const NEVER = "9223372036854775807";
@@ -62,7 +62,7 @@ export function deliveredCopy(
   return copyOf(record, place, properties);
 }
 
-/** The copy that re-enters the timer topic because its due time was beyond the roll window. */
+/** The copy that re-enters the timer topic because its due time was beyond the roll window, or to be carried. */
 export function rolledCopy(
   { record }: TimedMessage,
   enqueueMs: number,
@@ -74,6 +74,15 @@ export function rolledCopy(
   properties.set(Property.TIMER_ROLL_TIMES, String(Number.isInteger(rollTimes) ? rollTimes + 1 : 1));
   properties.set(Property.TIMER_DEQUEUE_MS, String(nowMs));
   return copyOf(record, { topic: TIMER_TOPIC, queueId: 0 }, properties);
+}
+
+/** Lets a delayed message wait in the timer topic. @param draft the copy for its destination */
+export function carriedDelay(draft: MessageDraft, slotTimeMs: number, nowMs: number): MessageDraft {
+  const propertyMap = new Map(draft.propertyMap);
+  propertyMap.delete(Property.TIMER_DEL_UNIQKEY);
+  // This tells deduplication that it is no new send.
+  propertyMap.set(Property.TIMER_DEQUEUE_MS, String(nowMs));
+  return timerDraft({ ...draft, propertyMap }, slotTimeMs);
 }
 
 /** A recall key for exactly one record. Unique keys repeat if a producer reuses a message object. */

@@ -26,7 +26,7 @@ import type { TimerMetrics } from "./timer_metrics.ts";
 const logger = getLogger(["rmq", "broker"]);
 
 const PIECE_UNITS = 256;
-const DAMAGED = "the timer log is damaged";
+export const DAMAGED = "the timer log is damaged";
 
 export interface TimerDeliveryOptions {
   pending: PendingTimers;
@@ -47,6 +47,8 @@ export interface TimerDeliveryOptions {
   /** Whether delivery of another slot may start. */
   mayBegin: () => boolean;
   isStopped: () => boolean;
+  /** See `CarryMark.offset`. */
+  carriedOffset: () => number;
   /** Whether a message has ended while it waited. */
   isDropped: ((record: MessageRecord) => boolean) | undefined;
 }
@@ -134,12 +136,13 @@ export class TimerDelivery {
       await this.#rebuild();
       return false;
     }
+    const carriedOffset = this.#options.carriedOffset();
     let lastOffset = -1;
     // An Apache slave enqueues a message twice if it catches up with its master at that moment.
     const isNew = ({ physicalOffset }: TimerUnit) => {
       const isRepeat = physicalOffset === lastOffset;
       lastOffset = physicalOffset;
-      return !isRepeat;
+      return !isRepeat && physicalOffset >= carriedOffset;
     };
     for (let index = marks.length - 1; index >= 0; index--) {
       const piece: TimerUnit[] = [];
@@ -170,7 +173,7 @@ export class TimerDelivery {
       let count = 0;
       let next = -1;
       const isWhole = walkBack(pending, position, timeMs, (_, unit) => {
-        if (isRecall(unit)) deletes.push(unit);
+        if (isRecall(unit) && unit.physicalOffset >= this.#options.carriedOffset()) deletes.push(unit);
         next = unit.previousPosition;
         return ++count < PIECE_UNITS;
       });

@@ -50,6 +50,8 @@ export interface TimerIntakeOptions {
   openFromMs: () => number;
   /** A message due further ahead than this is rolled. */
   rollWindowMs: () => number;
+  /** See `CarryMark.offset`. */
+  carriedOffset: () => number;
   /** Waits before a retry; resolves immediately on shutdown. */
   pause: () => Promise<void>;
   isStopped: () => boolean;
@@ -205,6 +207,7 @@ export class TimerIntake {
     const message = this.#arrivalAt(queueOffset);
     if (message !== undefined) history.add(queueOffset, message.slotMs);
     if (message === undefined || pending.isKnown(message.physicalOffset)) return true;
+    if (message.physicalOffset < this.#options.carriedOffset()) return true;
     const isReplayed = queueOffset < pending.masterQueueOffset;
     if (isReplayed && message.slotMs < pending.masterReadTimeMs) return true;
     // A due message still joins its slot if that is undelivered, which preserves the order.

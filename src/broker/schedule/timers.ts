@@ -13,7 +13,7 @@ import { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { encodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
 import type { TimerUnit } from "../../store/timer/timer_unit.ts";
 import { WHEEL_SLOTS } from "../../store/timer/timer_wheel.ts";
-import type { MessageDraft } from "../../store/types.ts";
+import type { Appended, AppendKind, MessageDraft } from "../../store/types.ts";
 import { isDeposed } from "../durability/put_outcome.ts";
 import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import { CopiedTimers } from "./copied_timers.ts";
@@ -22,6 +22,7 @@ import { JsonFile } from "../state/json_file.ts";
 import { ClockSetback } from "./clock_setback.ts";
 import { MessageReader, type MessageReaderStore } from "./message_reader.ts";
 import { toReviveTopicOf } from "./revive_topic.ts";
+import { TimerCarry, type TimerCarryOptions } from "./timer_carry.ts";
 import { TimerDelivery, type TimerDeliveryOptions } from "./timer_delivery.ts";
 import { TimerHistory } from "./timer_history.ts";
 import { type IntakeStore, TimerIntake } from "./timer_intake.ts";
@@ -42,8 +43,6 @@ const PAUSE_MS = 500;
 const LAST_SLOT_MS = 3000;
 /** Slots kept empty so that the wheel does not wrap onto itself. */
 const BLANK_SLOTS = 60;
-/** A roll window begins when a message enters the wheel, a little after it was stored. */
-const ROLL_MARGIN_MS = 60_000;
 
 export interface TimersStore extends IntakeStore, MessageReaderStore {
   readonly minPhysicalOffset: number;
@@ -70,8 +69,9 @@ export interface TimersOptions {
   /** Some of these can change at runtime. */
   settings: () => TimerSettings & Pick<BrokerSettings, "fileReservedHours" | "clusterName">;
   whenStored: CopierOptions["whenStored"];
-  /** Stores a message that is due. */
-  append: CopierOptions["append"];
+  /** Stores a message that is due, or a copy that goes on waiting. @throws StoreRefusedError, MessageIllegalError */
+  append: (draft: MessageDraft, kind: AppendKind) => Appended;
+  carrying: Pick<TimerCarryOptions, "mark" | "hasLaterRoll">;
   unreadable: Pick<UnreadablePlaces, "watch">;
   hasTopic: (topic: string) => boolean;
   isDropped?: TimerDeliveryOptions["isDropped"];
@@ -110,6 +110,8 @@ export class Timers {
   #wheel: RunningWheel | undefined;
   #copy: CopiedTimers | undefined;
   readonly #history: TimerHistory;
+  /** On a master whose timers are off: how far they had come. */
+  readonly #lastProgress: CopiedTimers["progress"];
   readonly #countAt = (timeMs: number) => this.#wheel?.pending.countAt(timeMs) ?? 0;
 
   /** Opens the wheel, unless timers are off. @throws I/O errors */
@@ -120,12 +122,15 @@ export class Timers {
       store,
       clock,
       file: new JsonFile(files, clock, join(storeDirectory, "rmq", "timer_history.json")),
-      progress: () => this.#wheel?.pending.checkpoint ?? this.#copy?.progress,
+      progress: () => this.#progress,
     });
     if (isSlave) this.#copy = this.#openCopy();
     else if (options.settings().timersEnabled) this.#wheel = new RunningWheel(options, this.#history);
     else if (files.stat(join(storeDirectory, "timerlog")) !== undefined) {
       logger.warn("timerWheelEnable is false: pending timed messages are not delivered until it is true");
+      const saved = this.#openCopy();
+      this.#lastProgress = saved.progress;
+      saved.close();
     }
     this.#history.start();
   }
@@ -180,18 +185,24 @@ export class Timers {
     adoptCheckpoint: (body) => this.#copy?.adoptCheckpoint(body),
   };
 
-  /** No message before this offset of the timer topic is still to be delivered. */
-  firstPendingOffset(): number {
-    const progress = this.#wheel?.pending.checkpoint ?? this.#copy?.progress;
-    if (progress === undefined) return 0;
-    return Math.min(progress.queueOffset, this.#history.nextDueFrom(0, progress.readTimeMs));
+  get #progress(): CopiedTimers["progress"] {
+    return this.#wheel?.pending.checkpoint ?? this.#copy?.progress ?? this.#lastProgress;
   }
 
-  /** Every message of the timer topic that was stored before this time is delivered or rolled; undefined if unknown. */
-  passedStoreTimeMs(): number | undefined {
-    const { settings, slotCount } = this.#options;
-    const deliveredUpToMs = this.#wheel?.deliveredUpToMs() ?? this.#copy?.progress?.readTimeMs;
-    return deliveredUpToMs && deliveredUpToMs - timerRollWindowMs(settings(), slotCount) - ROLL_MARGIN_MS;
+  /** No message before this offset of the timer topic is still to be delivered. */
+  firstPendingOffset(): number {
+    const { store, isSlave } = this.#options;
+    const progress = this.#progress;
+    // Such a master has never had its timers on.
+    if (progress === undefined) return isSlave ? 0 : store.maxOffset(TIMER_TOPIC, 0);
+    const first = this.#history.nextDueFrom(store.minOffset(TIMER_TOPIC, 0), progress.readTimeMs);
+    return Math.min(progress.queueOffset, first);
+  }
+
+  /** See `LogHolder.carryForward`. */
+  async carryForward(endOffset: number): Promise<void> {
+    if (this.#wheel === undefined) throw new Error("timerWheelEnable is false");
+    await this.#wheel.carry.carryForward(endOffset);
   }
 
   /** Pending messages by due time, in non-cumulative buckets up to one day. */
@@ -216,17 +227,7 @@ export class Timers {
 
   /** See `PendingTimers.unitsOf`. Empty on a slave. */
   unitsInWheel(topicHash: number, beforeMs: () => number): Iterable<TimerUnit | undefined> {
-    return this.#wheel?.untilStopped(this.#wheel.pending.unitsOf(topicHash, beforeMs)) ?? [];
-  }
-
-  /** See `PendingTimers.units`. Empty on a slave. */
-  allUnitsInWheel(): Iterable<TimerUnit | undefined> {
-    return this.#wheel?.untilStopped(this.#wheel.pending.units()) ?? [];
-  }
-
-  /** Whether the messages of a slot are delivered or rolled. */
-  hasPassed(slotTimeMs: number): boolean {
-    return slotTimeMs < (this.#wheel?.pending.readTimeMs ?? 0);
+    return this.#wheel?.current(this.#wheel.pending.unitsOf(topicHash, beforeMs)) ?? [];
   }
 
   /** The first offset of the timer topic, from `queueOffset` on, whose message may not be delivered yet. */
@@ -272,7 +273,7 @@ export function rollWindowSlots(wanted: number, slotCount = WHEEL_SLOTS): number
   return wanted >= 2 && wanted <= half ? wanted : half;
 }
 
-/** A message must roll before its log file expires. */
+/** A message rolls before its log file expires, because Apache would not carry it. */
 export function timerRollWindowMs(
   settings: ReturnType<TimersOptions["settings"]>,
   slotCount?: number,
@@ -285,6 +286,7 @@ class RunningWheel {
   readonly pending: PendingTimers;
   readonly metrics: TimerMetrics;
   readonly formerTime: ClockSetback;
+  readonly carry: TimerCarry;
   #options: TimersOptions;
   #copier: MessageCopier;
   #intake: TimerIntake;
@@ -315,6 +317,7 @@ class RunningWheel {
       logFileBytes: timerLogFileBytes,
       nowMs: () => clock.nowMs(),
       endOffset: store.maxPhysicalOffset,
+      carriedOffset: options.carrying.mark.offset,
       flushCommitLog: () => store.flush(),
     });
     this.pending = pending;
@@ -323,7 +326,8 @@ class RunningWheel {
     this.#writeTimeMs = this.#currentSlotMs();
     const toReviveTopic = toReviveTopicOf(options.settings().clusterName);
     const copier = new MessageCopier({
-      append: (draft) => append(toReviveTopic(draft)),
+      // A slot that waits for room must not block the carrying, which frees room.
+      append: (draft) => append(toReviveTopic(draft), this.carry.isInBatch ? "carry" : "copy"),
       whenStored,
       clock,
     });
@@ -338,6 +342,7 @@ class RunningWheel {
       reader: new MessageReader(store, unreadable.watch()),
       watch: unreadable.watch(),
       writeTimeMs: () => this.#writeTimeMs,
+      carriedOffset: () => options.carrying.mark.offset,
       pause: () => this.#pause(),
       isStopped: () => this.#isStopped,
     };
@@ -354,13 +359,27 @@ class RunningWheel {
       mayBegin: () => this.#mayDeliver(),
       rebuild: (problem) => this.#rebuild(problem),
     });
+    this.carry = new TimerCarry({
+      ...common,
+      ...options.carrying,
+      reader: new MessageReader(store, unreadable.watch()),
+      intake: this.#intake,
+      delivery: this.#delivery,
+      append: (draft) => append(draft, "carry"),
+      whenStored,
+      isDropped: options.isDropped,
+      obstacle: () => {
+        if (this.#timers.length === 0) return "the broker is starting or stopping";
+        return options.settings().timerIntakeStopped ? "timerStopEnqueue is true" : undefined;
+      },
+    });
   }
 
-  /** The files of a stopped wheel are closed. */
-  *untilStopped<T>(units: Iterable<T>): Generator<T> {
+  /** Leaves out the units of carried messages, and ends when the wheel stops, because its files are then closed. */
+  *current(units: Iterable<TimerUnit | undefined>): Generator<TimerUnit | undefined> {
     if (this.#isStopped) return;
     for (const unit of units) {
-      yield unit;
+      yield unit && unit.physicalOffset >= this.#options.carrying.mark.offset ? unit : undefined;
       if (this.#isStopped) return;
     }
   }
@@ -460,7 +479,7 @@ class RunningWheel {
     }
     const isBusy = this.#intake.behindCount > 0;
     if (!settings().timerIntakeStopped) void this.#intake.run();
-    void this.#delivery.run();
+    if (!this.carry.isInBatch) void this.#delivery.run();
     const toSlotMs = this.#writeTimeMs + precisionMs - clock.nowMs();
     const toNextMs = isBusy ? Math.min(toSlotMs, BUSY_POLL_MS) : toSlotMs;
     this.#tick?.cancel();
@@ -489,7 +508,8 @@ class RunningWheel {
   #mayDeliver(): boolean {
     const { timerDeliveryStopped } = this.#options.settings();
     const { isCatchingUp, isReadingBacklog } = this.#intake;
-    return !this.#isStopping && !timerDeliveryStopped && !isCatchingUp && !isReadingBacklog;
+    return !this.#isStopping && !timerDeliveryStopped && !isCatchingUp && !isReadingBacklog &&
+      !this.carry.isInBatch;
   }
 
   async #flush(): Promise<void> {

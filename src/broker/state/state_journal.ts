@@ -9,7 +9,7 @@
  *
  * The base is the queue offset at which the last complete snapshot began, and replay starts there. A snapshot is
  * written in slices between other changes, so replay meets changes to parts that it does not know yet. The owner
- * must ignore those. No log file is pinned: a snapshot follows each new file, and the last file never expires.
+ * must ignore those. A snapshot follows each new log file, so that the journal seldom holds an old one, also on a slave.
  */
 import { Buffer } from "node:buffer";
 import type { Clock } from "../../base/loop/clock.ts";
@@ -17,6 +17,7 @@ import { Slices } from "../../base/loop/slices.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { asBuffer } from "../../protocol/message/record.ts";
+import type { LogHolder } from "../../store/cleaning/holders.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { type StoredHost, StoreRefusedError } from "../../store/types.ts";
 import type { Durability, Outcome } from "../durability/durability.ts";
@@ -58,6 +59,7 @@ export interface StateJournalOptions {
   readonly storeHost: StoredHost;
 }
 
+type Apply = (entries: EntryReader, place: BatchPlace) => void;
 type Settle = (outcome: Outcome) => void;
 
 export class StateJournal {
@@ -75,7 +77,7 @@ export class StateJournal {
   #base = 0;
   /** The base that the next batch completes. */
   #nextBase: number | undefined;
-  #isSnapshotting = false;
+  #snapshotting: Promise<void> | undefined;
   #snapshotBytes = 0;
   #changeBytes = 0;
   /** A snapshot is due once the log has passed this offset. */
@@ -116,22 +118,63 @@ export class StateJournal {
    * Passes every whole batch since the base to `apply`, and opens the journal. It must be readable.
    * @throws MalformedError if a record is missing, damaged or of an unknown version; I/O errors
    */
-  replay(apply: (entries: EntryReader, place: BatchPlace) => void): void {
-    const endOffset = this.#queue.nextOffset;
+  replay(apply: Apply): void {
+    const { base, baseOffset, byteCount } = this.#readBatches(this.#queue.nextOffset, apply);
+    this.#snapshotDueOffset = baseOffset === undefined ? Infinity : this.#endOfFile(baseOffset);
+    this.#open(base, byteCount);
+  }
+
+  /** Like `replay`, but opens nothing, and ends with the last readable record. */
+  peek(apply: Apply): void {
+    this.#readBatches(this.#queue.maxOffset, apply);
+  }
+
+  /** Keeps the log from the last snapshot on. @param open asks the owner to replay a closed journal */
+  holder(name: string, open: () => void): LogHolder {
+    return {
+      name,
+      firstNeededOffset: () => this.#baseLogOffset(),
+      carryForward: async (endOffset) => {
+        open();
+        if (!this.#isOpen) throw new Error("their journal is not open");
+        const refusal = this.#options.store.refusalOf("state");
+        if (refusal !== undefined) throw new StoreRefusedError(refusal.reason, refusal.message);
+        this.#snapshotting ??= this.#snapshot(this.#epoch);
+        await this.#snapshotting;
+        await new Promise((settle) => this.whenStored(settle));
+        if (this.#baseLogOffset() < endOffset) throw new Error("a new snapshot is not stored yet");
+      },
+    };
+  }
+
+  /** Where a replay would begin in the log; Infinity if it would find nothing to use. @throws I/O errors */
+  #baseLogOffset(): number {
+    const { store, topic } = this.#options;
+    const { minOffset, maxOffset } = this.#queue;
+    if (minOffset >= maxOffset) return Infinity;
+    try {
+      return store.logOffsetFrom(topic, 0, this.#read(maxOffset - 1).base);
+    } catch (error) {
+      if (error instanceof MalformedError) return Infinity;
+      throw error;
+    }
+  }
+
+  #readBatches(endOffset: number, apply: Apply) {
     const base = endOffset === 0 ? 0 : this.#read(endOffset - 1).base;
     let parts: Buffer[] = [];
     let byteCount = 0;
-    this.#snapshotDueOffset = Infinity;
+    let baseOffset: number | undefined;
     for (let queueOffset = base; queueOffset < endOffset; queueOffset++) {
       const { flags, entries, place, totalBytes } = this.#read(queueOffset);
-      if (queueOffset === base) this.#snapshotDueOffset = this.#endOfFile(place.physicalOffset);
+      baseOffset ??= place.physicalOffset;
       byteCount += totalBytes;
       // A crash has torn the batch before this one.
       if ((flags & Flag.FIRST) !== 0) parts = [];
       parts.push(Buffer.from(entries));
       if ((flags & Flag.LAST) !== 0) apply(new EntryReader(Buffer.concat(parts)), place);
     }
-    this.#open(base, byteCount);
+    return { base, baseOffset, byteCount };
   }
 
   /** Opens the journal with an empty state, whatever the log holds. */
@@ -210,9 +253,8 @@ export class StateJournal {
     const { store } = this.#options;
     const isDue = store.maxPhysicalOffset > this.#snapshotDueOffset ||
       this.#changeBytes > Math.max(MIN_CHANGE_BYTES, SNAPSHOTS_OF_CHANGE * this.#snapshotBytes);
-    if (!isDue || !this.#isOpen || this.#isSnapshotting || store.refusalOf("state") !== undefined) return;
-    this.#isSnapshotting = true;
-    void this.#snapshot(this.#epoch);
+    if (!isDue || !this.#isOpen || store.refusalOf("state") !== undefined) return;
+    this.#snapshotting ??= this.#snapshot(this.#epoch);
   }
 
   async #snapshot(epoch: number): Promise<void> {
@@ -237,7 +279,7 @@ export class StateJournal {
     // A snapshot that has crossed into a new file is repeated there, unless it might cross again.
     const isSmall = this.#snapshotBytes < store.logFileBytes / 4;
     this.#snapshotDueOffset = this.#endOfFile(isSmall ? startOffset : this.#endOffset);
-    this.#isSnapshotting = false;
+    this.#snapshotting = undefined;
   }
 
   #endOfFile(offset: number): number {
@@ -282,7 +324,7 @@ export class StateJournal {
   #close(error: StoreRefusedError): void {
     this.#isOpen = false;
     this.#epoch++;
-    this.#isSnapshotting = false;
+    this.#snapshotting = undefined;
     this.#nextBase = undefined;
     this.#entries.take();
     for (const settle of this.#waiters.splice(0)) settle(error);

@@ -38,7 +38,7 @@ import {
 } from "./half.ts";
 import { type CheckSettings, judge, nextLookMs } from "./judge.ts";
 import type { Transactions, TransactionStore } from "./transactions.ts";
-import { type HalfQueueExtent, isNearStart, isWide, WaitingHalves } from "./waiting_halves.ts";
+import { type HalfQueueExtent, isWide, WaitingHalves } from "./waiting_halves.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -389,11 +389,10 @@ export class TransactionCheck {
     }).then(() => metrics.onGivenUp(realTopic));
   }
 
-  /** Leaves a half message waiting, or renews it if it holds back progress or its log file may expire. */
+  /** Leaves a half message waiting, or renews it if it holds back progress. */
   #letWait(half: Half, wait: () => void, isCrowded: boolean, inFlight: Promise<unknown>[]): void {
-    if (isCrowded || isNearStart(this.#extent(), half.record.physicalOffset)) {
-      this.#renew(half, wait, inFlight);
-    } else wait();
+    if (isCrowded) this.#renew(half, wait, inFlight);
+    else wait();
   }
 
   /** Stores a half message again, and counts no check. */
@@ -412,7 +411,7 @@ export class TransactionCheck {
   /** Records a half message that stays open, so that later rounds can start after it. */
   #wait(half: Half, waiting: WaitingHalves, settings: CheckSettings): void {
     const wakeAtMs = nextLookMs(half, this.#options.clock.nowMs(), settings);
-    waiting.add(half.producerGroup, wakeAtMs, half.record.physicalOffset);
+    waiting.add(half.producerGroup, wakeAtMs);
   }
 
   /** The last round's waiting range, unless any of it needs attention. */
@@ -421,7 +420,7 @@ export class TransactionCheck {
     const extent = this.#extent();
     if (waiting === undefined || waiting.end < extent.firstOpen || waiting.count === 0) return undefined;
     if (waiting.wakeAtMs <= this.#options.clock.nowMs()) return undefined;
-    if (isNearStart(extent, waiting.minPhysicalOffset) || isWide(extent)) return undefined;
+    if (isWide(extent)) return undefined;
     for (const group of waiting.groups) if (this.#options.producers.hasProducer(group)) return undefined;
     return waiting;
   }
@@ -432,8 +431,6 @@ export class TransactionCheck {
       firstOpen: transactions.firstOpen,
       openCount: transactions.openCount,
       maxOffset: store.maxOffset(HALF_TOPIC, HALF_QUEUE_ID),
-      minPhysicalOffset: store.minPhysicalOffset,
-      maxPhysicalOffset: store.maxPhysicalOffset,
     };
   }
 

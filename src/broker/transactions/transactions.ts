@@ -15,6 +15,7 @@ import { Slices } from "../../base/loop/slices.ts";
 import { decodeQueueRead, type QueueRead } from "../../protocol/message/records.ts";
 import {
   type Appended,
+  type AppendKind,
   type MessageDraft,
   type ReadableQueues,
   type StoredHost,
@@ -37,7 +38,7 @@ export interface TransactionStore extends ReadableQueues {
   readonly writtenOffset: number;
   readonly flushedOffset: number;
   flush(): Promise<void>;
-  append(draft: MessageDraft): Appended;
+  append(draft: MessageDraft, kind?: AppendKind): Appended;
   queueEntry(
     topic: string,
     queueId: number,
@@ -139,6 +140,10 @@ export class Transactions {
     }
   }
 
+  get isRunning(): boolean {
+    return this.#timer !== undefined && !this.#isStopped;
+  }
+
   /** Offset of the first half that is open. */
   get firstOpen(): number {
     return this.#settled.first;
@@ -212,8 +217,8 @@ export class Transactions {
   }
 
   /** Replaces a half message with a new copy. @throws store errors */
-  renew(halfOffset: number, draft: MessageDraft): Promise<Appended> {
-    return this.#move(halfOffset, draft, true);
+  renew(halfOffset: number, draft: MessageDraft, kind?: AppendKind): Promise<Appended> {
+    return this.#move(halfOffset, draft, true, kind);
   }
 
   /** Moves a half message out of the half topic, which ends its checks. @throws store errors */
@@ -340,10 +345,11 @@ export class Transactions {
     offset: number,
     message: MessageDraft | undefined,
     onEnd: (outcome: Outcome, appended?: Appended) => void,
+    kind?: AppendKind,
   ): void {
     const { store } = this.#options;
-    const appended = message && store.append(message);
-    const op = this.#ops.writesAtOnce ? this.#appendOp(offset, appended) : undefined;
+    const appended = message && store.append(message, kind);
+    const op = this.#ops.writesAtOnce ? this.#appendOp(offset, appended, kind) : undefined;
     const last = op ?? appended;
     if (last === undefined) {
       this.#settled.add(offset);
@@ -371,17 +377,17 @@ export class Transactions {
    * Undefined if the store kept the final message but rejected the op message, which is then written later.
    * @throws the store's error if there is no final message, or the store discarded it too
    */
-  #appendOp(offset: number, final: Appended | undefined): Appended | undefined {
+  #appendOp(offset: number, final: Appended | undefined, kind?: AppendKind): Appended | undefined {
     const { store } = this.#options;
     try {
-      return store.append(this.#ops.messageOf(offset));
+      return store.append(this.#ops.messageOf(offset), kind);
     } catch (error) {
       if (final !== undefined && final.endOffset <= store.maxPhysicalOffset) return undefined;
       throw error;
     }
   }
 
-  #move(offset: number, draft: MessageDraft, isRenewed: boolean): Promise<Appended> {
+  #move(offset: number, draft: MessageDraft, isRenewed: boolean, kind?: AppendKind): Promise<Appended> {
     return new Promise((resolve, reject) => {
       this.#settle(offset, draft, (outcome, appended) => {
         const waiting = this.#moving.get(offset) ?? [];
@@ -393,7 +399,7 @@ export class Transactions {
           resolve(appended!);
         }
         for (const end of waiting) end();
-      });
+      }, kind);
       this.#moving.set(offset, []);
     });
   }

@@ -9,8 +9,6 @@ export class WaitingHalves {
   count = 0;
   /** The earliest time at which one of them needs attention. */
   wakeAtMs = Infinity;
-  /** The log offset of the oldest one. */
-  minPhysicalOffset = Infinity;
   #unreadableCount = 0;
   readonly #groups = new Set<string>();
 
@@ -39,23 +37,20 @@ export class WaitingHalves {
     return this.#groups.size <= MAX_GROUPS;
   }
 
-  add(group: string, wakeAtMs: number, physicalOffset: number): void {
+  add(group: string, wakeAtMs: number): void {
     this.count++;
     if (this.isKept) this.#groups.add(group);
     this.wakeAtMs = Math.min(this.wakeAtMs, wakeAtMs);
-    this.minPhysicalOffset = Math.min(this.minPhysicalOffset, physicalOffset);
   }
 }
 
 const MAX_GROUPS = 1000;
 
-/** The bounds of the half queue and the log, which decide whether waiting messages must be renewed. */
+/** The bounds of the half queue, which decide whether waiting messages must be renewed. */
 export interface HalfQueueExtent {
   firstOpen: number;
   openCount: number;
   maxOffset: number;
-  minPhysicalOffset: number;
-  maxPhysicalOffset: number;
 }
 
 /**
@@ -67,12 +62,3 @@ export function isWide({ firstOpen, maxOffset, openCount }: HalfQueueExtent): bo
 }
 
 const MAX_WINDOW = 1_000_000;
-
-/** Whether a record is so close to the start of the log that its file may be deleted soon. */
-export function isNearStart(
-  { minPhysicalOffset, maxPhysicalOffset }: HalfQueueExtent,
-  physicalOffset: number,
-): boolean {
-  return minPhysicalOffset > 0 &&
-    physicalOffset - minPhysicalOffset < (maxPhysicalOffset - minPhysicalOffset) / 8;
-}

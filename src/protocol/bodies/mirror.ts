@@ -110,7 +110,7 @@ export interface Link extends LinkName {
   /** Whether a cutover has stopped the source, copied all of it and opened the target. */
   isDrained?: boolean;
   /** Where the waiting messages of this generation begin in their private queue. */
-  readonly heldOffset: number;
+  heldOffset: number;
   /** The waiting messages before this offset of their private queue are scheduled, or need not be. */
   releasedOffset: number;
   /** During a release: the end of the timer topic at its start. */

@@ -10,6 +10,10 @@ export const DELIVERY_TOPIC = "rmq_sys_delivery~state";
 export const DECISIONS_TOPIC = "rmq_sys_delivery~decisions";
 /** Which abandoned transactions are decided, or were stored again. */
 export const CLOSED_ABANDONED_TOPIC = "rmq_sys_delivery~abandoned";
+/** Copies of unacknowledged popped messages whose log files are deleted. */
+export const LEASED_TOPIC = "rmq_sys_delivery~leased";
+/** How far timed and delayed messages were carried out of old log files. */
+export const CARRY_MARKS_TOPIC = "rmq_sys_delivery~carried";
 /** How far mirrors have copied to this broker. */
 export const MIRROR_STATE_TOPIC = "rmq_sys_delivery~mirrors";
 /** The delayed and timed messages of mirrored brokers, until a cutover. */
@@ -37,6 +41,8 @@ export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
   [DELIVERY_TOPIC, 0x726d716a],
   [DECISIONS_TOPIC, 0x726d7164],
   [CLOSED_ABANDONED_TOPIC, 0x726d7161],
+  [LEASED_TOPIC, 0x726d716c],
+  [CARRY_MARKS_TOPIC, 0x726d7163],
   [MIRROR_STATE_TOPIC, 0x726d716d],
   [MIRROR_WAITING_TOPIC, 0x726d7177],
 ]);

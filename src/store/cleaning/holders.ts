@@ -139,7 +139,7 @@ export class LogHolders {
         await run(() => holder.carryForward!(endOffset));
       }
       name = this.#lastCarrier;
-      await this.#secureCopies();
+      await this.secureCopies();
     } catch (error) {
       return this.#keep(name, messageOf(error), true);
     }
@@ -147,8 +147,8 @@ export class LogHolders {
     return true;
   }
 
-  /** @throws unless no crash and no failover can remove the copies */
-  async #secureCopies(): Promise<void> {
+  /** Resolves once no crash and no failover can remove the copies so far. A holder awaits it before it forgets originals. */
+  async secureCopies(): Promise<void> {
     const { clock, log, flush, confirmedOffset } = this.#options;
     // A need may also have ended by a delivery, whose record must be durable too.
     await flush().catch((error) => {

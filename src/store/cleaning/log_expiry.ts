@@ -9,7 +9,7 @@ import type { MessageIndex } from "../index/message_index.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import type { Refusal } from "../log/refusal.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
-import type { BeginDeletion, EndDeletion, LogFileWatcher } from "../types.ts";
+import type { BeginDeletion, EndDeletion } from "../types.ts";
 import { Cleaner, type CleanOptions } from "./cleaner.ts";
 import type { DiskCheck, DiskSpace } from "./disk_space.ts";
 import { describeHold, type LogHolders } from "./holders.ts";
@@ -38,7 +38,6 @@ export type Aside = <T>(work: Promise<T>) => Promise<T>;
 export class LogExpiry {
   readonly #options: LogExpiryOptions;
   readonly cleaner: Cleaner;
-  watcher: LogFileWatcher = async () => () => {};
   /** No file is deleted meanwhile, but a full disk still rejects appends. */
   isPaused = false;
   #queuesAreTrimmed = true;
@@ -93,7 +92,6 @@ export class LogExpiry {
         await end(isEarly);
       }
     };
-    let tellWatcher = () => {};
     const runAside = async <T>(work: () => Promise<T>) => {
       // The tier may be waiting to delete, and would then never take the file.
       await endDeletion();
@@ -105,8 +103,6 @@ export class LogExpiry {
       if (!isFree || this.isPaused) return false;
       deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
       deletion.isEarly ||= isEarly;
-      const onDeleted = await aside(this.watcher(log.minOffset + log.fileBytes, state.isFull || hasNoRoom));
-      tellWatcher = () => onDeleted(isEarly);
       return true;
     };
     this.#isDeleting = true;
@@ -116,7 +112,6 @@ export class LogExpiry {
         await this.cleaner.deleteOne(state, this.#deletableOffset(state), release)
       ) {
         deleted++;
-        tellWatcher();
         await sleep(clock, deletePauseMs);
         // Stop deleting unexpired files as soon as there is enough space.
         state = this.checkDisk();

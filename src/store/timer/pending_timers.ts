@@ -39,6 +39,8 @@ export interface PendingTimersOptions {
   nowMs: () => number;
   /** End of the CommitLog after its recovery. */
   endOffset: number;
+  /** The messages before this offset of the CommitLog have later copies, and are not counted. */
+  carriedOffset?: number | undefined;
   /** Makes durable what was appended to the CommitLog before. */
   flushCommitLog: () => Promise<void>;
   /** Wheel size, for tests. */
@@ -49,6 +51,8 @@ export interface TimerPut extends Omit<TimerUnit, "previousPosition"> {}
 
 export class PendingTimers {
   readonly precisionMs: number;
+  /** Grows whenever all units are discarded. */
+  resetCount = 0;
   #options: PendingTimersOptions;
   #checkpoint: TimerCheckpoint;
   #log!: TimerLog;
@@ -137,6 +141,11 @@ export class PendingTimers {
     return this.#countsByTopic;
   }
 
+  /** Whether `units` or `unitsOf` has missed a unit. */
+  get isDamaged(): boolean {
+    return this.#log.isDamaged;
+  }
+
   /** Whether changes should be flushed without waiting. */
   get isFull(): boolean {
     return this.#wheel.dirtyCount >= MAX_DIRTY_SLOTS;
@@ -200,6 +209,15 @@ export class PendingTimers {
     this.#count += step;
     this.#isDirty = true;
     return true;
+  }
+
+  /** Stops counting an undelivered unit, whose message has a later copy. */
+  discount(unit: TimerUnit): void {
+    const slot = this.slot(this.#momentOf(unit.slotTimeMs));
+    if (slot === undefined) return;
+    this.#wheel.put({ ...slot, count: slot.count - stepOf(unit) });
+    this.#count -= stepOf(unit);
+    this.#isDirty = true;
   }
 
   /** Writes what was put. @throws I/O errors; the next call retries */
@@ -468,7 +486,10 @@ export class PendingTimers {
       if (unit.physicalOffset + unit.messageBytes > this.#options.endOffset) return false;
       const isCovered = position < logFlushPosition;
       if (from < 0 && !isCovered) from = position;
-      if (this.#replay(wheel, position, unit, isCovered)) {
+      if (
+        this.#replay(wheel, position, unit, isCovered) &&
+        unit.physicalOffset >= (this.#options.carriedOffset ?? 0)
+      ) {
         counts.set(unit.topicHash, (counts.get(unit.topicHash) ?? 0) + stepOf(unit));
       }
       return true;
@@ -549,6 +570,7 @@ export class PendingTimers {
 
   /** Discards all units but keeps the delivery progress. */
   #reset(problem: string): void {
+    this.resetCount++;
     this.#countsByTopic = undefined;
     this.#queueOffset = 0;
     this.#count = 0;

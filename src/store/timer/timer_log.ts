@@ -30,6 +30,8 @@ export interface PlacedUnit {
 }
 
 export class TimerLog {
+  /** Whether `readBlock` has left out an invalid unit. */
+  isDamaged = false;
   #segments: SegmentFiles;
   #open: OpenFiles;
   #endPosition: number;
@@ -167,6 +169,7 @@ export class TimerLog {
     for (let at = 0; at + UNIT_BYTES <= bytes; at += UNIT_BYTES) {
       const unit = readUnit(block, at, start + at);
       if (unit !== undefined) units.push({ position: start + at, unit });
+      else if (this.#segments.bytesToFileEnd(start + at) >= UNIT_BYTES + BLANK_BYTES) this.isDamaged = true;
     }
     return { units, nextPosition: start + block.length };
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The catalogue of faults: consumers of each protocol, and messages that they miss. */
 import assert from "node:assert/strict";
-import { readdirSync, utimesSync } from "node:fs";
+import { readdirSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Cluster } from "../../../src/admin/cluster.ts";
@@ -313,18 +313,23 @@ fault("messages are deleted for space before a group has consumed them", {
   disk.usedPercent = 10;
 });
 
-fault("delayed messages are deleted for space before they are due", {
+fault("0.3.0 has deleted delayed messages just before an upgrade", {
   codes: ["topicLostWaiting"],
   cause: /orders:? lost 1 delayed, timed or transactional message before delivery; broker-a deleted/,
   remedy: /Have them sent again/,
   alert: "RmqWaitingMessagesDeleted",
 }, async (site, isHealthy) => {
-  const { disk, store } = await site.broker("broker-a", ...CLEANS_SOON, "deleteCommitLogFilesInterval=1");
+  const broker = await site.broker("broker-a");
   await site.topic("orders");
-  await site.rmq.ok("message", "send", "orders", "x", "--delay", "1h");
-  await site.send("orders", 3, "x".repeat(LOG_FILE_BYTES * 0.4));
   await isHealthy();
-  disk.usedPercent = 87;
-  await eventually(async () => readdirSync(join(store, "commitlog")).length === 1);
-  disk.usedPercent = 10;
+  const loss = {
+    group: "",
+    topic: "orders",
+    cause: "deletedForSpace",
+    totalCount: 1,
+    recentCount: 1,
+    lastMs: Date.now(),
+  };
+  writeFileSync(join(broker.store, "rmq", "deleted_unread.json"), JSON.stringify({ losses: [loss] }));
+  await broker.start();
 });

@@ -13,6 +13,7 @@ import { MalformedError } from "../../../protocol/header.ts";
 import { DELIVERY_TOPIC } from "../../../protocol/message/private_topics.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
+import type { LogHolder } from "../../../store/cleaning/holders.ts";
 import type { CurrentRefusal } from "../../../store/log/refusal.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { StoredHost } from "../../../store/types.ts";
@@ -25,7 +26,8 @@ import type { PlaceWatch } from "../../state/unreadable_places.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import { WHOLE_MARK } from "../../offsets/table_mark.ts";
 import { areCopiesReadable } from "./copied.ts";
-import type { CursorTable } from "./cursor_table.ts";
+import type { Cursor } from "./cursor.ts";
+import { CursorTable } from "./cursor_table.ts";
 import { Replay } from "./entries.ts";
 
 const logger = getLogger(["rmq", "pop"]);
@@ -122,6 +124,23 @@ export class CursorJournal {
 
   append(): void {
     if (this.#journal.isOpen) this.#journal.append();
+  }
+
+  holder(): LogHolder {
+    return this.#journal.holder("the positions of popping groups", () => this.tryOpen());
+  }
+
+  /** The cursors that a replay would find. @throws I/O errors */
+  peek(): Iterable<Cursor> {
+    const { clock } = this.#options;
+    const table = new CursorTable();
+    try {
+      this.#journal.peek(new Replay(table, clock.nowMs(), clock.monotonicMs()).apply);
+    } catch (error) {
+      if (error instanceof MalformedError) return [];
+      throw error;
+    }
+    return table.cursors();
   }
 
   /** See `Cursors.whenStored`. */

@@ -78,6 +78,7 @@ export class Cursors implements OffsetMoves {
       },
       onReplayed: (lastBatchOffset) => this.#onReplayed(lastBatchOffset),
     });
+    options.log.holders.add(this.#journal.holder());
     options.offsets.moves = this;
   }
 
@@ -145,6 +146,11 @@ export class Cursors implements OffsetMoves {
 
   all(): Iterable<Cursor> {
     return this.#table.cursors();
+  }
+
+  /** Like `all`, but read from the log, for a broker that has no cursors in memory. @throws I/O errors */
+  journaled(): Iterable<Cursor> {
+    return this.#journal.peek();
   }
 
   rows(): Iterable<Pick<Row, "topic" | "group">> {

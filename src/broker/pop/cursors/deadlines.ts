@@ -28,7 +28,8 @@ const MESSAGE_RETRY_MS = 10_000;
 
 export interface DeadlinesOptions {
   readonly clock: Clock;
-  readonly store: ReadableQueues;
+  /** Reads pending messages. */
+  readonly store: Pick<ReadableQueues, "getMessages">;
   readonly cursors: Cursors;
   readonly retries: Pick<Retries, "isAbandoned" | "isWanted" | "store">;
   /** Undefined on an acting master, which leaves dead letters to consumers. @throws ResponseError */

@@ -28,6 +28,7 @@ export function actingStore(store: MessageStore, log: EscapeLog): ServiceStore {
     maxOffset: (topic, queueId) => store.maxOffset(topic, queueId),
     placeInOrder: (topic, queueId, queueOffset) => store.placeInOrder(topic, queueId, queueOffset),
     queueEntry: (topic, queueId, queueOffset) => store.queueEntry(topic, queueId, queueOffset),
+    logOffsetFrom: (...queue) => store.logOffsetFrom(...queue),
     queueIdsOf: (topic) => store.queueIdsOf(topic),
     isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),
     readMessage: (physicalOffset) => store.readMessage(physicalOffset),

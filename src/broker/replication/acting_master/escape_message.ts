@@ -88,6 +88,8 @@ function escapingTimer(draft: MessageDraft, properties: Map<string, string>): Es
   const topic = properties.get(Property.REAL_TOPIC) ?? draft.topic;
   const outMs = Number(properties.get(Property.TIMER_OUT_MS));
   for (const name of [...LOCAL_PROPERTIES, ...WHEEL_PROPERTIES, ...TIMER_REQUESTS]) properties.delete(name);
+  // A delayed message that was carried as a timer would otherwise wait for its whole level again.
+  properties.delete(Property.DELAY);
   // +1 ms rounds up to the same timer slot on the other broker.
   properties.set(Property.TIMER_DELIVER_MS, String(outMs + 1));
   return {

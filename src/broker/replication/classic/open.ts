@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens what makes a broker a member of its replica set. */
+import { MasterApi } from "../../../requests/master_api.ts";
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { planSetAside } from "../../../store/checkpoint/set_aside.ts";
@@ -117,5 +118,9 @@ export function openReplicaSet(
   parts.nameServerEvents.on("answer", (nameServer, answer) => replicaSet.answered(nameServer, answer));
   parts.nameServerEvents.on("lost", (nameServer) => replicaSet.lostNameServer(nameServer));
   context.onStop(() => replicaSet.stop());
+  parts.store.holders.askMaster = () => {
+    const { address } = replicaSet.lastMaster;
+    return address === undefined ? undefined : MasterApi.at(context.client, address).log();
+  };
   return replicaSet;
 }

@@ -126,6 +126,8 @@ export class SetRole implements ReplicaRole {
       parts.deletedTopics.onNoted(() => feed.changeNow());
     }
     if (following === undefined) return;
+    store.holders.askMaster = () =>
+      following.master && MasterApi.at(following.master.client, following.master.address).log();
     rewindRestartedQueues({ offsets, deletedTopics: parts.deletedTopics, store });
     // Progress that refers to an unconfirmed part of the log would outlive a cut.
     const log = {

@@ -43,6 +43,7 @@ class Pair {
       slotCount: TIMER_SLOTS,
       hasTopic: (topic) => topics.has(topic),
       append: (draft) => store.append(draft),
+      carrying: { mark: { offset: 0 } as never, hasLaterRoll: () => assert.fail() },
       whenStored: (endOffset, settle) => durability.when(endOffset, true, settle),
     });
   }

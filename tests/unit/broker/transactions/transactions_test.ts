@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
+import { openTransactionsHolder } from "../../../../src/broker/transactions/holder.ts";
 import { setImmediate } from "node:timers/promises";
 import { offsetMessageId } from "../../../../src/protocol/message/message_id.ts";
 import { decodeRecord, type MessageRecord } from "../../../../src/protocol/message/record.ts";
@@ -509,14 +510,17 @@ describe("an undecided transaction", () => {
     const fill = async (count: number) => {
       for (let i = 0; i < count; i++) await broker.send({ topic: "T", body: "x".repeat(20_000) });
     };
-    await fill(60);
+    const { transactions } = broker.transactions;
+    broker.store.holders.add(
+      openTransactionsHolder({ ...broker, transactions, settings: () => broker.settings }),
+    );
     await sendHalf("a", { CHECK_IMMUNITY_TIME_IN_SECONDS: "100" });
-    await fill(400);
+    await fill(60);
     const log = "/store/commitlog";
     broker.files.setModified(`${log}/${broker.files.list(log).sort()[0]}`, 0);
     broker.store.deleteExpiredFiles();
     await pass(90_000);
-    assert.equal(broker.store.maxOffset(HALF, 0), 2, "its log file would be the next to go");
+    assert.equal(broker.store.maxOffset(HALF, 0), 2, "its log file is deleted");
     assert.equal(questionsTo(asked).length, 0);
     await pass(30_000);
     assert.equal(questionsTo(asked).length, 1);

@@ -5,9 +5,7 @@ import { test } from "node:test";
 import { Candidacy } from "../../../../../src/broker/replication/controlled/candidacy.ts";
 import { DiskWatch } from "../../../../../src/broker/replication/controlled/disk_watch.ts";
 import { mayOpen, valueInSet } from "../../../../../src/broker/replication/controlled/protective_keys.ts";
-import { firstNeededOffset } from "../../../../../src/broker/replication/controlled/unconsumed.ts";
 import { Fitness } from "../../../../../src/protocol/headers/controller.ts";
-import { MQTT_STATE_TOPIC } from "../../../../../src/protocol/message/private_topics.ts";
 import { logged } from "../../../../harness/logged.ts";
 import { ManualClock } from "../../../../harness/manual_clock.ts";
 
@@ -182,54 +180,6 @@ test("a member that has deleted early is less fit until those messages would hav
   ]);
   await look(1000);
   assert.equal(watch.fitness, FIT);
-});
-
-test("a full disk must keep what waits, and what is unconsumed unless tiered storage has it", () => {
-  /** @param queues the log offsets of each queue's messages, by `TOPIC ID` */
-  const neededWith = (queues: Record<string, (number | undefined)[]>, uploadedOffset = 0) => {
-    const store = {
-      minOffset: (topic: string, queueId: number) =>
-        Math.max(0, queues[`${topic} ${queueId}`]?.findIndex((at) => at !== undefined) ?? 0),
-      queueEntry: (topic: string, queueId: number, offset: number) => ({
-        physicalOffset: queues[`${topic} ${queueId}`]?.[offset],
-      }),
-    };
-    return firstNeededOffset(store as never, {
-      offsets: {
-        query: () => 1,
-        all: () => ["T", "%LMQ%T"].map((topic) => ({ topic, queueId: 0, offset: 1 })),
-      },
-      topics: {
-        table: new Map(["U", "%DLQ%G"].map((topicName) => [topicName, { topicName, readQueueNums: 2 }])),
-      },
-      delay: { progress: () => [{ level: 3, offset: 1 }] },
-      timers: { firstPendingOffset: () => 1 },
-    } as never, uploadedOffset);
-  };
-  const withAndWithoutTier = (queue: string) =>
-    [0, 50].map((uploaded) => neededWith({ [queue]: [10, 20] }, uploaded));
-  for (
-    const queue of [
-      "rmq_sys_wheel_timer 0",
-      "SCHEDULE_TOPIC_XXXX 2",
-      "RMQ_SYS_TRANS_HALF_TOPIC 0",
-      "RMQ_SYS_TRANS_OP_HALF_TOPIC 0",
-      "%LMQ%T 0",
-    ]
-  ) {
-    assert.deepEqual(withAndWithoutTier(queue), [20, 20], queue);
-  }
-  assert.deepEqual(["T 0", "%DLQ%G 1", "%DLQ%G 2", "U 0", `${MQTT_STATE_TOPIC} 0`].map(withAndWithoutTier), [
-    [20, 50],
-    [10, 50],
-    [Infinity, Infinity],
-    [Infinity, Infinity],
-    [10, 10],
-  ]);
-  assert.deepEqual([
-    neededWith({ "T 0": [undefined, undefined, 30] }),
-    neededWith({ [`${MQTT_STATE_TOPIC} 0`]: [undefined, 30] }),
-  ], [30, 0]);
 });
 
 test("a set's value makes a member stricter, and never more open", () => {

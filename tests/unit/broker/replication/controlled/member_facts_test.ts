@@ -9,11 +9,7 @@ import {
 } from "../../../../../src/broker/replication/controlled/lock_copy.ts";
 import { MemberNote } from "../../../../../src/broker/replication/controlled/member_note.ts";
 import { firstNeededOffset } from "../../../../../src/broker/replication/controlled/unconsumed.ts";
-import { TIMER_TOPIC } from "../../../../../src/broker/schedule/timer_request.ts";
-import { HALF_TOPIC } from "../../../../../src/broker/transactions/half.ts";
-import { OP_TOPIC } from "../../../../../src/broker/transactions/op_message.ts";
 import { MQTT_STATE_TOPIC } from "../../../../../src/protocol/message/private_topics.ts";
-import { SCHEDULE_TOPIC } from "../../../../../src/store/dispatch/queue_tags.ts";
 
 function newMember() {
   const file = {
@@ -68,14 +64,11 @@ test("a member's note outlasts a restart, which writes nothing, and shows no cha
 function neededFor(filled: string, { minOffset = 0, uploadedOffset = 0 } = {}): number {
   const store = {
     minOffset: () => minOffset,
-    queueEntry: (topic: string, queueId: number, offset: number) =>
-      `${queueId}@${topic}` === filled ? { physicalOffset: 100 * offset } : undefined,
+    logOffsetFrom: (topic: string, queueId: number, offset: number) =>
+      `${queueId}@${topic}` === filled ? 100 * Math.max(offset, minOffset) : Infinity,
   };
   return firstNeededOffset(store, {
-    timers: { firstPendingOffset: () => 3 },
-    delay: { progress: () => [{ level: 2, offset: 4 }] },
     offsets: {
-      query: () => 5,
       all: () => ["T", "%LMQ%a"].map((topic) => ({ topic, queueId: 0, offset: 6 })),
     },
     topics: {
@@ -84,13 +77,9 @@ function neededFor(filled: string, { minOffset = 0, uploadedOffset = 0 } = {}): 
   }, uploadedOffset);
 }
 
-test("the disk keeps what waits or is unconsumed, and tiered storage stands in only for ordinary queues", () => {
+test("the disk keeps what is unconsumed, and tiered storage stands in only for ordinary queues", () => {
   const expected = {
     [`0@${MQTT_STATE_TOPIC}`]: [0, 0],
-    [`0@${TIMER_TOPIC}`]: [300, 300],
-    [`1@${SCHEDULE_TOPIC}`]: [400, 400],
-    [`0@${HALF_TOPIC}`]: [500, 500],
-    [`0@${OP_TOPIC}`]: [500, 500],
     "0@T": [600, 9000],
     "0@%LMQ%a": [600, 600],
     "0@%DLQ%G": [0, 9000],

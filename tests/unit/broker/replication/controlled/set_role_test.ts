@@ -63,7 +63,7 @@ function opened(t: TestContext, given: Given = {}) {
     onQueueRestart: hook("restart"),
     topics: () => [],
     minOffset: () => 0,
-    queueEntry: (topic: string) => topic === "T" ? { physicalOffset: 40 } : undefined,
+    logOffsetFrom: (topic: string) => topic === "T" ? 40 : Infinity,
     ...given.store,
   };
   const role = {

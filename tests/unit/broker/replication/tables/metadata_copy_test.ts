@@ -82,6 +82,8 @@ function newSlave(answers: Record<number, string>) {
       delayLevelsMs: [1000, 5000],
       delayOffsetFlushIntervalMs: 10_000,
       append: () => assert.fail(),
+      asTimed: () => assert.fail(),
+      markOf: () => undefined as never,
       whenStored: () => {},
     }),
     modes: new RequestModes(new JsonFile(files, clock, "/config/messageRequestMode.json")),
