@@ -20,6 +20,7 @@ import { openReplicaNotes, openReplicaSet, reconcileTables } from "./replication
 import { listenForSlaves } from "./replication/classic/replica_set.ts";
 import type { AskedSlave } from "./replication/classic/slave_progress.ts";
 import { Health } from "./health/health.ts";
+import { startKeeping } from "./diagnostics/keeping.ts";
 import { openDiagnostics } from "./diagnostics/open.ts";
 import { JmsCommits } from "./jms/commits.ts";
 import { LiteTopics } from "./lite/lite_topics.ts";
@@ -29,6 +30,7 @@ import { openOffsets } from "./offsets/open.ts";
 import { openPop } from "./pop/open.ts";
 import { openPull } from "./pull/open.ts";
 import { openRegistration } from "./registration/open.ts";
+import { Keep } from "./retention/keep.ts";
 import { defaultRetentionMs, TopicRetentions } from "./retention/rules.ts";
 import { openSchedule } from "./schedule/open.ts";
 import { FastPuts } from "./send/fast/fast_put.ts";
@@ -74,6 +76,8 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const defaultMs = () => defaultRetentionMs(settings());
   const retentions = new TopicRetentions({ topics, groups, offsets, defaultMs });
   store.retention.rules = retentions;
+  const keep = new Keep({ settings, topics, groups, offsets, deletedTopics });
+  store.retention.keep = keep;
   // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
   if (stopping !== undefined) await setTimeout(1);
   stopping?.throwIfAborted();
@@ -255,10 +259,12 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     pop,
     lite,
     hold,
+    keep,
     consumes: access.consumes,
     allows: access.allows,
     isHandedOver: mirrors.isHandedOver,
   });
+  startKeeping(diagnostics, onStop);
   const health = new Health({
     ...context,
     config,

@@ -20,6 +20,7 @@ import {
   silenceText,
   silenceValueOf,
 } from "./expectations.ts";
+import { KEEP_UNTIL_CONSUMED, unkeptKindOf } from "./keep.ts";
 import { LiteAttribute } from "./lite.ts";
 import { POP_FROM, popFromMs } from "./pop_start.ts";
 import {
@@ -141,6 +142,28 @@ export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<str
       parse: reserveTimeOf,
       format: retentionText,
       summary: (time) => [`kept for ${time}`, `保留 ${time}`],
+    },
+  }],
+  [KEEP_UNTIL_CONSUMED, {
+    changeable: true,
+    problem: oneOf(["true", "false"]),
+    unfitTopics: ({ topicName, attributes }, value) =>
+      value === "true" ? unkeptKindOf(topicName, attributes) : undefined,
+    setting: {
+      option: "keep-until-consumed",
+      placeholder: "yes|no|default",
+      help: "Keep each message until all groups have consumed it, and reject sends\n" +
+        "if the disk fills (default: the broker's keepUntilConsumed)",
+      label: ["Keep until consumed", "保留至消费完毕"],
+      hint: [
+        "yes, no or default. With no, older unconsumed messages may be deleted for good.",
+        "yes、no 或 default。设为 no 后，较早的未消费消息可能被永久删除。",
+      ],
+      defaultText: "default",
+      takes: "yes, no or default",
+      parse: (text) => text === "yes" || text === "no" ? String(text === "yes") : undefined,
+      format: (value) => value === "true" ? "yes" : "no",
+      summary: (text) => [`keep until consumed: ${text}`, `保留至消费完毕：${text}`],
     },
   }],
   [DEDUP_WINDOW, {

@@ -18,7 +18,8 @@ interface HoldingParts {
 export function ownHolders(parts: HoldingParts): LogHolder[] {
   const { options, compacted, retention } = parts;
   const needsLocalTier = () =>
-    parts.tiers?.isLocal ?? retention.rules.longestMs() > logRetentionMsOf(options);
+    parts.tiers?.isLocal ??
+      (retention.keep.keepsAny() || retention.rules.longestMs() > logRetentionMsOf(options));
   return [{
     name: "messages of compacted topics",
     isPerMember: true,
@@ -28,7 +29,7 @@ export function ownHolders(parts: HoldingParts): LogHolder[] {
     isPerMember: true,
     firstNeededOffset: () => (options.tiers && parts.tiers?.uploadedOffset) ?? Infinity,
   }, {
-    name: "messages with a long retention",
+    name: "messages that are unconsumed or have a long retention",
     isPerMember: true,
     firstNeededOffset: () => needsLocalTier() ? 0 : Infinity,
     carryForward: async () => await (await parts.openLocalTier()).archive.keepOldestFile(),

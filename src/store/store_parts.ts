@@ -221,7 +221,7 @@ export class StoreParts {
       queues,
       reader,
       lookup,
-      rules: () => this.retention.rules,
+      retention: this.retention,
       isCopy: () => this.isCopy,
       beginDeletion: () => this.deletions.begin("tier"),
       isExpiring: () => this.expiry.isExpiring,

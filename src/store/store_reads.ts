@@ -157,7 +157,7 @@ export class StoreReads {
     endMs: number,
   ): KeyQueryResult | Promise<KeyQueryResult> {
     const found = (this.tiers ?? this.#parts.lookup).queryByKey(topic, key, maxCount, beginMs, endMs);
-    if (this.retention.rules.msOf(topic) === undefined) return found;
+    if (this.retention.oldestMsOf(topic) === -Infinity) return found;
     // The index has whole seconds, so its range of times can't tell.
     const kept = (all: KeyQueryResult) => ({
       ...all,

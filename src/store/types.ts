@@ -256,3 +256,17 @@ export interface RetentionRules {
   /** False for topics where a message's own time to live does not count, such as those in which it waits. */
   isDelivered(topic: string): boolean;
 }
+
+/** What a store must know to keep messages until they are consumed, or to purge them. */
+export interface KeepRules {
+  /** Whether `keeps` may be true for any topic. */
+  keepsAny(): boolean;
+  /** Whether a topic's messages stay until they are consumed; undefined if neither topic nor broker says so. */
+  keeps(topic: string): boolean | undefined;
+  /** The queue offset of the first message that a reader has yet to finish. */
+  firstUnconsumed(topic: string, queueId: number): number;
+  /** The topic's records before this log offset belong to a deleted topic of its name. */
+  deletedBefore(topic: string): number;
+  /** An operator has given up the messages that were stored before this time. */
+  purgedBeforeMs(topic: string): number | undefined;
+}

@@ -48,6 +48,14 @@ export function letterCounts(
   return { open: stored - settled, settled };
 }
 
+/** The queue offset of the first letter that is not settled, as of the last update of the decisions. */
+export function firstOpenLetter({ store, decisions }: Diagnostics, topic: string, queueId: number): number {
+  const settled = decisions.of({ topic, group: OF_LETTERS, queueId });
+  let offset = store.minOffset(topic, queueId);
+  while (settled.has(offset)) offset++;
+  return offset;
+}
+
 /** The group under which decisions about dead letters are kept. Their topic's own consumers may skip them too. */
 export const OF_LETTERS = "";
 

@@ -139,8 +139,9 @@ export class Decisions {
       : store.queueEntry(topic, queueId, minOffset)?.physicalOffset ?? -minOffset;
     if (firstAt === known.prunedAt) return;
     known.prunedAt = firstAt;
-    for (const [offset, { physicalOffset }] of known.byOffset) {
-      if (offset < minOffset || physicalOffset < firstAt) known.byOffset.delete(offset);
+    const firstMs = store.tiers?.storeTimestampOf(topic, queueId, minOffset) ?? 0;
+    for (const [offset, { physicalOffset, timeMs }] of known.byOffset) {
+      if (offset < minOffset || physicalOffset < firstAt || timeMs < firstMs) known.byOffset.delete(offset);
     }
   }
 }

@@ -13,6 +13,7 @@ import type { BrokerContext } from "../context.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { PopConsumption } from "../pop/consumption.ts";
 import type { PullHold } from "../pull/pull_hold.ts";
+import type { Keep } from "../retention/keep.ts";
 import type { Timers } from "../schedule/timers.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { TransactionService } from "../transactions/open.ts";
@@ -29,6 +30,7 @@ export type DiagnosticsParts =
   & {
     readonly clients: Clients;
     readonly groups: Groups;
+    readonly keep: Keep;
     readonly locks: QueueLocks;
     readonly pop: PopConsumption;
     readonly hold: PullHold;

@@ -21,6 +21,7 @@ export function openDiagnostics(parts: DiagnosticsParts): Diagnostics {
     settings: parts.settings,
     protocols: parts.protocols,
     isSlave: parts.isSlave,
+    keep: parts.keep,
     locks: parts.locks,
     hold: parts.hold,
     statistics: parts.statistics,

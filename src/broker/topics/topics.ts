@@ -12,7 +12,7 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import {
-  catalogMembersOf,
+  brokerMembersOf,
   isInheritable,
   Perm,
   type TopicConfig,
@@ -157,11 +157,11 @@ export class Topics {
    */
   update(...requested: readonly TopicConfig[]): void {
     const changed: TopicConfig[] = [];
-    for (const { catalogId: _id, closedPerm: _perm, ...wanted } of requested) {
+    for (const { catalogId: _id, closedPerm: _perm, purgedBeforeMs: _ms, ...wanted } of requested) {
       const current = this.#table.get(wanted.topicName);
       const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
       // Without a catalog, an update is the way to open a topic that one has closed.
-      const { closedPerm: _, ...listed } = catalogMembersOf(current);
+      const { closedPerm: _, ...listed } = brokerMembersOf(current);
       const config = { ...wanted, attributes, ...listed };
       requireFitAttributes(config, wanted.attributes);
       if (current === undefined || !isSame(current, config)) changed.push(config);
@@ -189,7 +189,7 @@ export class Topics {
     this.#put([
       current === undefined
         ? config
-        : { ...config, order: current.order, attributes: current.attributes, ...catalogMembersOf(current) },
+        : { ...config, order: current.order, attributes: current.attributes, ...brokerMembersOf(current) },
     ]);
   }
 
@@ -421,6 +421,7 @@ export function closedError(topic: string): ResponseError {
 function isSame(a: TopicConfig, b: TopicConfig): boolean {
   return a.readQueueNums === b.readQueueNums && a.writeQueueNums === b.writeQueueNums && a.perm === b.perm &&
     a.topicFilterType === b.topicFilterType && a.topicSysFlag === b.topicSysFlag && a.order === b.order &&
-    a.catalogId === b.catalogId && a.closedPerm === b.closedPerm && a.attributes.size === b.attributes.size &&
+    a.catalogId === b.catalogId && a.closedPerm === b.closedPerm && a.purgedBeforeMs === b.purgedBeforeMs &&
+    a.attributes.size === b.attributes.size &&
     [...a.attributes].every(([name, value]) => b.attributes.get(name) === value);
 }

@@ -16,6 +16,8 @@ export const cleaningArea = area("Old files", {
     .doc("Above this disk usage, new messages are rejected. Clamped to 35–90."),
   cleanFileForciblyEnable: key(flag(), true, { important: true, live: true }).as("cleanForcibly")
     .doc("Whether files may be deleted before they expire."),
+  keepUntilConsumed: key(flag(), false, { live: true }).as("keepUntilConsumed")
+    .doc("Whether a message outlasts its log file until all groups of its topic have consumed it."),
   cleanResourceInterval: key(ms(1), 10000).as("cleanIntervalMs")
     .doc("How often to check for files to delete."),
   deleteCommitLogFilesInterval: key(ms(), 100).as("commitLogDeletePauseMs")

@@ -19,6 +19,8 @@ export interface TopicConfig {
   readonly catalogId?: string;
   /** Only in rmq: set while the topic is closed, to the permission that it had. `perm` is then 0. */
   readonly closedPerm?: number;
+  /** Only in rmq: the set has purged the messages that it stored before this time. */
+  readonly purgedBeforeMs?: number;
 }
 
 /** The template for automatically created topics. [RMQ TopicValidator.AUTO_CREATE_TOPIC_KEY_TOPIC] */
@@ -88,7 +90,7 @@ export function topicConfig(
 export function topicConfigToJson(config: TopicConfig): Record<string, unknown> {
   return {
     attributes: config.attributes,
-    ...catalogMembersOf(config),
+    ...brokerMembersOf(config),
     order: config.order,
     perm: config.perm,
     readQueueNums: config.readQueueNums,
@@ -111,18 +113,19 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
     order: asBoolean(object.order, false),
     attributes: asTextMap(object.attributes),
   });
-  if (typeof object.catalogId !== "string") return config;
-  const closed = typeof object.closedPerm === "number" ? { closedPerm: object.closedPerm } : {};
-  return { ...config, catalogId: object.catalogId, ...closed };
+  return { ...config, ...brokerMembersOf(object) };
 }
 
-/** The members that the catalog has set. */
-export function catalogMembersOf(
-  config: TopicConfig | undefined,
-): Pick<TopicConfig, "catalogId" | "closedPerm"> {
-  if (config?.catalogId === undefined) return {};
-  const { catalogId, closedPerm } = config;
-  return closedPerm === undefined ? { catalogId } : { catalogId, closedPerm };
+type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs";
+
+/** The members that the broker sets, and that no update of the topic may name. */
+export function brokerMembersOf(
+  { catalogId, closedPerm, purgedBeforeMs }: Partial<Record<BrokerMember, unknown>> = {},
+): Pick<TopicConfig, BrokerMember> {
+  return {
+    ...typeof catalogId === "string" && { catalogId, ...typeof closedPerm === "number" && { closedPerm } },
+    ...typeof purgedBeforeMs === "number" && { purgedBeforeMs },
+  };
 }
 
 /** The `topicConfigTable` of several bodies and of `topics.json`. Can be stringified only once. */

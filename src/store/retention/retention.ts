@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
- * Hides expired messages that the store still has: those beyond their topic's retention, and those whose own time
- * to live has ended.
+ * Hides expired messages that the store still has: those beyond their topic's retention, those that an operator has
+ * purged, and those whose own time to live has ended.
  *
- * A queue of a topic with a retention begins at its *floor*, the first message that is young enough. Reads never
+ * A queue of such a topic begins at its *floor*, the first message that is young enough. Reads never
  * return an older one. Finding a floor takes a search on the disk, so `minOffset` uses one that is a little old.
  */
 import type { Clock } from "../../base/loop/clock.ts";
 import { asBuffer, frameRecord, type MessageRecord } from "../../protocol/message/record.ts";
 import { topicOf } from "../dispatch/record_targets.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";
-import type { GetLimits, GetResult, ReadableQueues, RetentionRules } from "../types.ts";
+import type { GetLimits, GetResult, KeepRules, ReadableQueues, RetentionRules } from "../types.ts";
 import { mayExpire, withoutExpired } from "./expired_records.ts";
 
 /** `minOffset` is behind by at most this share of the retention, and at most `MAX_STALE_MS`. */
@@ -23,6 +23,14 @@ const NO_RULES: RetentionRules = {
   longestMs: () => 0,
   all: () => new Map(),
   isDelivered: () => false,
+};
+
+export const KEEP_NOTHING: KeepRules = {
+  keepsAny: () => false,
+  keeps: () => undefined,
+  firstUnconsumed: () => 0,
+  deletedBefore: () => 0,
+  purgedBeforeMs: () => undefined,
 };
 
 /** The queues with their expired messages. */
@@ -38,7 +46,9 @@ export type ExpiryListener = (topic: string, queueId: number, fromOffset: number
 interface RetentionStart {
   readonly topic: string;
   readonly queueId: number;
+  /** Infinity for a topic that was only purged. */
   readonly retentionMs: number;
+  readonly purgedBeforeMs: number | undefined;
   /** 0 until a message has expired. */
   offset: number;
   /** The listener knows of the messages before this offset. */
@@ -50,6 +60,7 @@ interface RetentionStart {
 export class Retention {
   /** Set before the store's first timer runs. */
   rules = NO_RULES;
+  keep = KEEP_NOTHING;
   onExpiry: ExpiryListener | undefined;
   /** The messages that reads have left out because their time to live had ended. */
   skippedCount = 0;
@@ -68,10 +79,12 @@ export class Retention {
   /** The store time of the oldest message that a topic may show. */
   oldestMsOf(topic: string): number {
     const retentionMs = this.rules.msOf(topic);
-    return retentionMs === undefined ? -Infinity : this.#clock.nowMs() - retentionMs + 1;
+    const purgedBeforeMs = this.keep.purgedBeforeMs(topic) ?? -Infinity;
+    if (retentionMs === undefined) return purgedBeforeMs;
+    return Math.max(purgedBeforeMs, this.#clock.nowMs() - retentionMs + 1);
   }
 
-  /** Whether a message is beyond its topic's retention. */
+  /** Whether a message is purged, or beyond its topic's retention. */
   hides({ topic, storeTimestampMs }: Pick<MessageRecord, "topic" | "storeTimestampMs">): boolean {
     return storeTimestampMs < this.oldestMsOf(topic);
   }
@@ -85,12 +98,17 @@ export class Retention {
 
   minOffset(topic: string, queueId: number): number {
     const minOffset = this.#queues.minOffset(topic, queueId);
-    const retentionMs = this.rules.msOf(topic);
-    if (retentionMs === undefined || this.#queues.maxOffset(topic, queueId) === 0) return minOffset;
-    const floor = this.#floorOf(topic, queueId, retentionMs);
-    const staleMs = Math.min(retentionMs * STALE_SHARE, MAX_STALE_MS);
+    const floor = this.#floorOf(topic, queueId);
+    if (floor === undefined) return minOffset;
+    const staleMs = Math.min(floor.retentionMs * STALE_SHARE, MAX_STALE_MS);
     if (this.#clock.monotonicMs() - floor.searchedMs >= staleMs) this.#advance(floor)?.catch(() => {});
     return Math.max(minOffset, floor.offset);
+  }
+
+  /** Makes `minOffset` exact. @throws UnreachableError */
+  async refresh(topic: string, queueId: number): Promise<void> {
+    const floor = this.#floorOf(topic, queueId);
+    if (floor !== undefined) await this.#advance(floor);
   }
 
   /** The offset up to which `onExpiry` has been told about a queue, or never will be. */
@@ -104,10 +122,10 @@ export class Retention {
     offset: number,
     limits: GetLimits,
   ): GetResult | Promise<GetResult> {
-    const retentionMs = this.rules.msOf(topic);
-    const read = retentionMs === undefined || this.#queues.maxOffset(topic, queueId) === 0
+    const floor = this.#floorOf(topic, queueId);
+    const read = floor === undefined
       ? this.#queues.getMessages(topic, queueId, offset, limits)
-      : this.#readFromFloor(this.#floorOf(topic, queueId, retentionMs), offset, limits);
+      : this.#readFromFloor(floor, offset, limits);
     return read instanceof Promise ? this.#livingLater(topic, read) : this.#living(topic, read);
   }
 
@@ -163,11 +181,24 @@ export class Retention {
     return read instanceof Promise ? read.then(skipping) : skipping(read);
   }
 
-  #floorOf(topic: string, queueId: number, retentionMs: number): RetentionStart {
+  /** Undefined for a queue that hides nothing. */
+  #floorOf(topic: string, queueId: number): RetentionStart | undefined {
+    const retentionMs = this.rules.msOf(topic) ?? Infinity;
+    const purgedBeforeMs = this.keep.purgedBeforeMs(topic);
+    if (retentionMs === Infinity && purgedBeforeMs === undefined) return undefined;
+    if (this.#queues.maxOffset(topic, queueId) === 0) return undefined;
     const known = this.#floors.get(topic)?.get(queueId);
-    if (known?.retentionMs === retentionMs) return known;
+    if (known?.retentionMs === retentionMs && known.purgedBeforeMs === purgedBeforeMs) return known;
     const { reportedOffset } = known ?? {};
-    const floor = { topic, queueId, retentionMs, offset: 0, reportedOffset, searchedMs: -Infinity };
+    const floor = {
+      topic,
+      queueId,
+      retentionMs,
+      purgedBeforeMs,
+      offset: 0,
+      reportedOffset,
+      searchedMs: -Infinity,
+    };
     // There may be millions of light queues, and each is short.
     if (isLightQueue(topic)) return floor;
     (this.#floors.get(topic) ?? this.#floors.set(topic, new Map()).get(topic)!).set(queueId, floor);
@@ -176,8 +207,8 @@ export class Retention {
 
   /** @returns a promise if tiered storage may move the floor further */
   #advance(floor: RetentionStart): Promise<void> | undefined {
-    const { topic, queueId, retentionMs } = floor;
-    const oldestMs = this.#clock.nowMs() - retentionMs + 1;
+    const { topic, queueId } = floor;
+    const oldestMs = this.oldestMsOf(topic);
     floor.searchedMs = this.#clock.monotonicMs();
     this.#raise(floor, this.#queues.earlyOffsetAt(topic, queueId, oldestMs));
     return this.#queues.exactOffsetAt(topic, queueId, oldestMs)?.then((offset) => this.#raise(floor, offset));
@@ -188,6 +219,8 @@ export class Retention {
     // If the first message is young enough, earlier ones may be too: a slave's master may have them.
     if (offset <= Math.max(floor.offset, this.#queues.minOffset(topic, queueId))) return;
     if (this.#floors.get(topic)?.get(queueId) === floor) {
+      // A purge is no loss to report.
+      if (this.oldestMsOf(topic) === floor.purgedBeforeMs) floor.reportedOffset = offset;
       // What had expired when the store was opened may have been reported before.
       floor.reportedOffset ??= this.#queues.earlyOffsetAt(topic, queueId, this.#openedMs - retentionMs + 1);
       if (offset > floor.reportedOffset) this.onExpiry?.(topic, queueId, floor.reportedOffset, offset);

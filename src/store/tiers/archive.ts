@@ -11,20 +11,29 @@ import type { Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { type ByteRange, MissingObjectError } from "../../base/objects/object_store.ts";
 import { serially } from "../../base/loop/serially.ts";
+import { eachSliced } from "../../base/loop/slices.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
 import { readLong } from "../../protocol/message/record.ts";
 import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import type { BeginDeletion } from "../types.ts";
 import { tiersNotePath } from "../checkpoint/store_contents.ts";
 import { type Files, isMediumError } from "../files/files.ts";
-import type { CommitLog } from "../log/commit_log.ts";
 import { LINK_BYTES, linkOf } from "../log/log_link.ts";
 import { type Anchor, chainBefore, loadContents, saveContents, SegmentIndex } from "./segment_index.ts";
-import { contentsKey, parseSegmentName, type SegmentName, segmentName, segmentOfKey } from "./format.ts";
+import {
+  type Contents,
+  contentsKey,
+  NO_CONTENTS,
+  parseSegmentName,
+  type SegmentName,
+  segmentName,
+  segmentOfKey,
+} from "./format.ts";
+import { Holds, type HoldsOptions } from "./holds.ts";
 import { Lifetimes, type LifetimesOptions } from "./lifetimes.ts";
 import { findSegments } from "./listing.ts";
-import { copyLogFile } from "./local_copy.ts";
-import { deleteSegment, pruneSegment } from "./pruning.ts";
+import { completeCopy } from "./local_copy.ts";
+import { deleteSegment, pruneSegment, removeUnused } from "./pruning.ts";
 import { RetentionNote, type RetentionNoteOptions } from "./retention_note.ts";
 import { copySegment, hasMore, type ObjectSource, offered, type OfferedSegment } from "./transfer.ts";
 import { uploadData } from "./upload.ts";
@@ -45,9 +54,11 @@ const DELETE_GRACE_MS = 60_000;
 /** Each attempt to upload a file with a bad sector reads it again. */
 const BAD_SECTOR_PAUSE_MS = 300_000;
 const DELETES_PER_ROUND = 10;
+/** Empty segments spare listings a gap. After this many, a gap is cheaper. */
+const MAX_EMPTY_RUN = 32;
 
-export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions {
-  readonly log: CommitLog;
+export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions, HoldsOptions {
+  readonly retention: RetentionNoteOptions["retention"] & HoldsOptions["retention"];
   readonly files: Files;
   readonly storeDirectory: string;
   readonly cleanIntervalMs: number;
@@ -57,6 +68,7 @@ export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions {
 
 export class Archive {
   readonly lifetimes: Lifetimes;
+  readonly holds: Holds;
   segmentIndex = new SegmentIndex();
   /** Log files that end at or before this offset are uploaded, or too old for it, and may be deleted. */
   uploadedOffset = 0;
@@ -74,8 +86,8 @@ export class Archive {
   readonly #suspects = new Set<string>();
   /** Whether a segment in the segment index may have gained topics. */
   #isRewritten = false;
-  /** The last segment that was made of the oldest log file, and the retentions that it was made under. */
-  #kept: { name: string; retentions: string } | undefined;
+  /** The last segment that was made of the oldest log file, with the retentions and the held topics of that time. */
+  #kept: { name: string; retentions: string; held: ReadonlySet<string> } | undefined;
   /** Why the oldest log file could not be kept. */
   #keepFailure: string | undefined;
   /** The latest segment that this store has relied on. */
@@ -95,7 +107,8 @@ export class Archive {
   constructor(options: ArchiveOptions) {
     this.#options = options;
     this.#retentions = new RetentionNote(options);
-    this.lifetimes = new Lifetimes(options, this.#retentions);
+    this.holds = new Holds(options, () => this.segmentIndex);
+    this.lifetimes = new Lifetimes(options, this.#retentions, this.holds);
     const { files, clock, storeDirectory, cleanIntervalMs } = options;
     const note = tiersNotePath(storeDirectory);
     if (files.stat(note)) this.#noted = parseSegmentName(Buffer.from(files.read(note)).toString().trim());
@@ -112,6 +125,11 @@ export class Archive {
       (this.#catalogEnd < 0 ? "starting" : undefined);
   }
 
+  /** See `RetentionNote`. */
+  get lostRetentions(): ReadonlyMap<string, number> {
+    return this.#retentions.lost;
+  }
+
   /** Whether the segment index covers everything before the local log. */
   get isCurrent(): boolean {
     return this.#catalogEnd >= this.#options.log.minOffset &&
@@ -120,29 +138,58 @@ export class Archive {
 
   /** For the local tier: takes what must outlast the oldest log file. @throws if that file must not be deleted */
   async keepOldestFile(): Promise<void> {
-    const { log, objects, clock } = this.#options;
-    const { lifetimes } = this;
+    const { log, objects } = this.#options;
     try {
       const name = await this.#nameAt(log.minOffset);
       if (name === undefined) throw new Error("the first message of the next log file can't be read");
       if (!this.isCurrent) await this.#refresh();
-      // Retentions may change during the copy.
-      while (this.#kept?.name !== name.name || this.#kept.retentions !== this.#retentions.text) {
+      // Retentions may change during the copy, and groups may be reset.
+      for (;;) {
+        const held = await this.holds.topicsUpTo(name);
         const retentions = this.#retentions.text;
-        const isWritten = lifetimes.isWanted(name) &&
-          await this.#rewriting(() => copyLogFile({ log, objects, clock, lifetimes }, name));
+        const kept = this.#kept;
+        if (kept?.name === name.name && kept.retentions === retentions && held.isSubsetOf(kept.held)) break;
+        const isWritten = await this.#rewriting(() => this.#copyLogFile(name, held));
+        for (const topic of held) this.holds.noteHeld(topic, name.start + log.fileBytes);
+        if (held.size > 0) await this.#rewriting(() => this.holds.save());
         await this.#serially(() => {
           this.#isRewritten ||= this.segmentIndex.segments.at(-1)?.name === name.name;
           return this.#advance(name.start + log.fileBytes, isWritten ? name : undefined);
         });
-        this.#kept = { name: name.name, retentions };
+        this.#kept = { name: name.name, retentions, held };
       }
       this.#keepFailure = undefined;
     } catch (cause) {
-      this.#keepFailure = `log files stay until their topics with a long retention are in ${objects.name}: ` +
+      this.#keepFailure =
+        `log files stay until the messages that must outlast them are in ${objects.name}: ` +
         messageOf(cause);
       throw new Error(this.#keepFailure, { cause });
     }
+  }
+
+  /** @returns whether a segment was written */
+  async #copyLogFile(name: SegmentName, held: ReadonlySet<string>): Promise<boolean> {
+    const { objects } = this.#options;
+    if (held.size > 0 || this.lifetimes.isWanted(name)) {
+      return completeCopy(objects, name, await this.#upload(name, held));
+    }
+    const followsMessages = this.segmentIndex.segments.slice(-MAX_EMPTY_RUN)
+      .some(({ parts }) => parts.some(({ bytes }) => bytes > 0));
+    if (followsMessages) return completeCopy(objects, name, NO_CONTENTS);
+    // An attempt that failed may have left objects.
+    if (!this.#listed.has(name.name)) await removeUnused(objects, name.name, NO_CONTENTS);
+    return false;
+  }
+
+  #upload(name: SegmentName, held: ReadonlySet<string>): Promise<Contents> {
+    const { log, objects, clock, retention } = this.#options;
+    return uploadData({
+      log,
+      objects,
+      clock,
+      placementOf: (topic) => this.lifetimes.placementOf(name, topic, held.has(topic)),
+      deletedBefore: (topic) => retention.keep.deletedBefore(topic),
+    }, name);
   }
 
   /** Resolves when a message that the segment index lacks is known not to be there. @throws UnreachableError */
@@ -182,11 +229,15 @@ export class Archive {
     const here = new Map((await this.offer()).map((own) => [own.name, own]));
     const { minOffset } = this.#options.log;
     const { lifetimes } = this;
+    let followsWanted = false;
     return offer.flatMap((other) => {
       const segment = parseSegmentName(other.name);
       if (segment === undefined || segment.start >= minOffset || lifetimes.hasExpired(segment)) return [];
       const own = here.get(other.name);
-      const isWanted = (topic: string) => !lifetimes.hasTopicExpired(segment, topic);
+      const isWanted = (topic: string) =>
+        !lifetimes.hasTopicExpired(segment, topic) || this.holds.mayHold(segment, topic);
+      followsWanted ||= !lifetimes.isOld(segment) || other.topics.some(isWanted);
+      if (!followsWanted) return [];
       return (own ? hasMore(other, own, isWanted) : !this.#listed.has(other.name)) ? [segment] : [];
     }).sort((a, b) => b.start - a.start);
   }
@@ -199,18 +250,20 @@ export class Archive {
   ): Promise<boolean> {
     const { objects } = this.#options;
     const lacking = await this.lacking(offer);
-    const replaces = lacking.some(({ name }) => this.#listed.has(name));
     try {
       for (const { name } of lacking) {
-        const isCopied = hasTime() &&
-          await this.#rewriting(() => copySegment(source, objects, name, hasTime));
+        const isCopied = hasTime() && await this.#rewriting(async () => {
+          const isComplete = await copySegment(source, objects, name, hasTime);
+          await this.#serially(async () => {
+            this.#isRewritten ||= this.#listed.has(name);
+            this.lifetimes.emptied.delete(name);
+          });
+          return isComplete;
+        });
         if (!isCopied) return false;
       }
       return true;
     } finally {
-      await this.#serially(async () => {
-        this.#isRewritten ||= replaces;
-      });
       // A listing that is under way may have missed them.
       await this.#refreshing?.catch(() => {});
       if (lacking.length > 0) await this.#refresh();
@@ -252,7 +305,7 @@ export class Archive {
   }
 
   async #runRound(): Promise<void> {
-    const { clock, log, objects, isCopy } = this.#options;
+    const { clock, log, objects, isCopy, retentionMs } = this.#options;
     const { lifetimes } = this;
     this.#retentions.review();
     let next = lifetimes.isLocal
@@ -267,7 +320,8 @@ export class Archive {
       const isMissing = !this.#listed.has(next.name) && !this.lifetimes.hasExpired(next);
       if (isMissing && isCopy() && clock.nowMs() - next.closedMs < SLAVE_PATIENCE_MS) break;
       if (isMissing) {
-        await saveContents(objects, next.name, await uploadData({ log, objects, clock, lifetimes }, next));
+        const held = retentionMs === Infinity ? new Set<string>() : await this.holds.topicsUpTo(next);
+        await saveContents(objects, next.name, await this.#upload(next, held));
       }
       if (!this.lifetimes.hasExpired(next)) newest = next;
       end = next.start + log.fileBytes;
@@ -276,10 +330,12 @@ export class Archive {
     if (end > this.uploadedOffset || this.#hasExpiredSegments) await advance(end);
     try {
       if (this.#isOwner) await this.#retentions.save();
+      if (this.#isOwner) await this.#rewriting(() => this.holds.save());
     } finally {
-      // Also on a disk that is too full for the note.
+      // Also on a disk that is too full for the notes.
       if (this.#isOwner) await this.#rewriting(() => this.#deleteExpired());
       await this.#prune();
+      await this.#serially(async () => this.#noteEmptied());
     }
   }
 
@@ -301,6 +357,7 @@ export class Archive {
       const { objects, clock, log, storeDirectory } = this.#options;
       const startMs = clock.monotonicMs();
       await this.#retentions.load();
+      await this.holds.load();
       const noted = this.#noted;
       const known = [...this.segmentIndex.segments, ...noted ? [noted] : []].filter((one) =>
         !this.lifetimes.hasExpired(one)
@@ -318,6 +375,8 @@ export class Archive {
         );
       }
       this.#listed = listed;
+      const { emptied } = this.lifetimes;
+      for (const name of emptied) if (!listed.has(name)) this.#forget(name);
       await this.#follow(this.uploadedOffset);
       this.#listedMs = startMs;
       if (this.#outage !== undefined) logger.info("tiered storage can be read again");
@@ -369,32 +428,83 @@ export class Archive {
     );
     for (const { name } of expired.slice(0, DELETES_PER_ROUND)) {
       await deleteSegment(objects, name);
-      this.#listed.delete(name);
+      this.#forget(name);
       logger.info("deleted the expired segment {name} from tiered storage", { name });
     }
   }
 
-  /** Takes expired topics out of the segments that must stay. A slave follows what its master has taken out. */
+  /** Call for a segment that is deleted. */
+  #forget(name: string): void {
+    this.#listed.delete(name);
+    if (this.lifetimes.emptied.delete(name) && this.#leftOut?.name === name) this.#leftOut = undefined;
+  }
+
+  /** Takes topics out of the segments that they don't need. A slave follows what its master has taken out. */
   async #prune(): Promise<void> {
+    const done = new Set<string>();
+    const suspects = this.segmentIndex.segments.filter(({ name }) => this.#suspects.delete(name));
+    for (const segment of suspects) await this.#rewriting(() => this.#revise(segment, false));
+    let segments: SegmentName[] = [];
+    while (done.size < DELETES_PER_ROUND && !this.#isStopped) {
+      if (segments.length === 0) segments = (await this.#prunable()).filter(({ name }) => !done.has(name));
+      const segment = segments.shift();
+      if (segment === undefined) return;
+      done.add(segment.name);
+      await this.#rewriting(() => this.#revise(segment, this.#isOwner));
+    }
+  }
+
+  /** The segments that begin a topic which does not need them, oldest first. */
+  async #prunable(): Promise<SegmentName[]> {
+    const { clock, log } = this.#options;
+    const found = new Set<SegmentName>();
+    await eachSliced(clock, this.segmentIndex.topics(), (topic) => {
+      const segment = this.segmentIndex.firstSegmentOf(topic);
+      if (segment === undefined) return;
+      if (this.#isNeedless(segment, topic)) found.add(segment);
+      else if (this.lifetimes.hasTopicExpired(segment, topic)) this.holds.noteHeld(topic, log.minOffset);
+    });
+    return [...found].sort((a, b) => a.start - b.start);
+  }
+
+  #isNeedless(segment: SegmentName, topic: string): boolean {
+    const { lifetimes, holds, segmentIndex } = this;
+    if (lifetimes.isPurged(topic, () => segmentIndex.lastMsUpTo(segment, topic))) return true;
+    return lifetimes.mayDiffer && lifetimes.hasTopicExpired(segment, topic) && !holds.holds(segment, topic);
+  }
+
+  /** Follows the stored contents of a segment. */
+  async #revise(segment: SegmentName, prunes: boolean): Promise<void> {
     const { objects } = this.#options;
-    const { lifetimes } = this;
-    const due = lifetimes.mayDiffer
-      ? this.segmentIndex.firstSegments((segment, topic) => lifetimes.hasTopicExpired(segment, topic))
-      : [];
-    const segments = new Set([
-      ...this.segmentIndex.segments.filter(({ name }) => this.#suspects.delete(name)),
-      ...due,
-    ]);
-    for (const segment of [...segments].slice(0, DELETES_PER_ROUND)) {
-      const { name } = segment;
-      const hasExpired = (topic: string) => lifetimes.hasTopicExpired(segment, topic);
-      await this.#rewriting(async () => {
-        let contents = await loadContents(objects, name);
-        if (this.#isOwner && due.includes(segment)) {
-          contents = await pruneSegment(objects, name, contents, hasExpired);
-        }
-        await this.#serially(() => this.#asDeletion(() => this.segmentIndex.revise(name, contents)));
-      });
+    const { name } = segment;
+    let contents = await loadContents(objects, name).catch((error) => {
+      if (this.#isOwner || !(error instanceof MissingObjectError)) throw error;
+    });
+    // The master has deleted the segment.
+    if (contents === undefined) return await this.#refresh();
+    // The segment index tells what a segment's topics need only while it has that segment as it is stored.
+    const mayJudge = prunes && !this.#isRewritten &&
+      this.segmentIndex.segments.some((one) => one.name === name);
+    const topics = new Set(mayJudge ? contents.queues.map(([topic]) => topic) : []);
+    const needless = new Set(topics.values().filter((topic) => this.#isNeedless(segment, topic)));
+    if (mayJudge) contents = await pruneSegment(objects, name, contents, (topic) => needless.has(topic));
+    const revised = contents;
+    await this.#serially(() => this.#asDeletion(() => this.segmentIndex.revise(name, revised)));
+    for (const topic of needless) this.holds.notePruned(topic);
+  }
+
+  /** Lets the segments before the first message expire. */
+  #noteEmptied(): void {
+    const { segmentIndex, lifetimes } = this;
+    if (!this.holds.isActive || this.#isRewritten) return;
+    const firstStart = segmentIndex.topics()
+      .reduce(
+        (first, topic) => Math.min(first, segmentIndex.firstStartOf(topic)),
+        this.#options.log.minOffset,
+      );
+    for (const segment of segmentIndex.segments) {
+      if (segment.start >= firstStart || !lifetimes.isOld(segment)) return;
+      lifetimes.emptied.add(segment.name);
     }
   }
 

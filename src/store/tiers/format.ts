@@ -7,9 +7,10 @@
  * data/<name>/index-<crc>     a row for each block, queue by queue; then key entries, bucket by bucket
  * segments/<name>             the gzipped `Contents`; written last
  * retentions                  see `retention_note.ts`
+ * held                        see `holds.ts`
  * ```
  *
- * A topic with its own retention has parts of its own, so that `pruning.ts` can delete it or keep it alone.
+ * A topic that is held or has its own retention has parts of its own, so that `pruning.ts` can delete it or keep it alone.
  *
  * The name is `<start>-<closedMs>-<link>-<nextLink>`, and follows from the first records of the file and of
  * its successor (`linkOf`). So replicas write the same objects, diverged logs never overwrite each other, and
@@ -69,6 +70,8 @@ export interface Contents {
   readonly queues: readonly (readonly [topic: string, queueId: number, ...span: SpanNumbers])[];
 }
 
+export const NO_CONTENTS: Contents = { parts: [], indexCrc: 0, buckets: [0], queues: [] };
+
 /** A queue's messages in one segment. `last` is the offset of the last record, which may hold a batch. */
 export type SpanNumbers = readonly [
   first: number,
@@ -107,6 +110,7 @@ export function readRow(rows: Buffer, index: number): Row {
 }
 
 export const RETENTIONS_KEY = "retentions";
+export const HELD_KEY = "held";
 export const contentsKey = (name: string) => `segments/${name}`;
 export const dataFolder = (name: string) => `data/${name}`;
 /** The checksum tells apart the objects of a replica whose file is damaged. */

@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Copies to the local tier what must outlast a log file. */
+/** Completes the local tier's copy of what must outlast a log file. */
+import type { ObjectStore } from "../../base/objects/object_store.ts";
 import { saveContents } from "./segment_index.ts";
-import type { SegmentName } from "./format.ts";
+import type { Contents, SegmentName } from "./format.ts";
 import { removeUnused } from "./pruning.ts";
-import { uploadData, type UploadOptions } from "./upload.ts";
 
 /**
  * Replaces an earlier copy, which may have been made under other retentions.
  * @returns whether the segment was written
  * @throws if the log file must not be deleted
  */
-export async function copyLogFile(options: UploadOptions, segment: SegmentName): Promise<boolean> {
-  const { objects } = options;
-  const contents = await uploadData(options, segment);
+export async function completeCopy(
+  objects: ObjectStore,
+  segment: SegmentName,
+  contents: Contents,
+): Promise<boolean> {
   try {
     await saveContents(objects, segment.name, contents);
   } catch (error) {

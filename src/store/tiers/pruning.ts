@@ -6,13 +6,11 @@
 import { eachAtOnce, type ObjectStore } from "../../base/objects/object_store.ts";
 import { isSpaceError } from "../files/files.ts";
 import { saveContents } from "./segment_index.ts";
-import { type Contents, contentsKey, dataFolder, dataObjectsOf } from "./format.ts";
-
-const EMPTY: Contents = { parts: [], indexCrc: 0, buckets: [0], queues: [] };
+import { type Contents, contentsKey, dataFolder, dataObjectsOf, NO_CONTENTS } from "./format.ts";
 
 /** The contents go last, so that an interrupted deletion is resumed. */
 export async function deleteSegment(objects: ObjectStore, name: string): Promise<void> {
-  await shrink(objects, name, EMPTY);
+  await shrink(objects, name, NO_CONTENTS);
   await objects.remove(contentsKey(name));
 }
 

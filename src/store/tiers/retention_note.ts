@@ -2,76 +2,72 @@
 /**
  * The object `retentions`: the topics' retentions, as the tier last knew them. A broker may start without them: with
  * a new disk, a lost table or an old backup. So a retention that got shorter while the broker was not looking is
- * *lost*, and still holds for the tier.
+ * *lost*, and holds for the tier until an operator sets the topic's retention or deletes the topic.
  */
-import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
-import type { Clock } from "../../base/loop/clock.ts";
-import { MissingObjectError, type ObjectStore } from "../../base/objects/object_store.ts";
-import type { RetentionRules } from "../types.ts";
+import type { ObjectStore } from "../../base/objects/object_store.ts";
+import type { KeepRules, RetentionRules } from "../types.ts";
 import { RETENTIONS_KEY } from "./format.ts";
+import { NoteObject, noteText, type TopicNumbers } from "./note_object.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-/** An operator's time to set lost retentions again. Each start begins it anew. */
-const LOST_FOR_MS = 7 * 86_400_000;
 const MAX_NAMED = 10;
 
 export interface RetentionNoteOptions {
   readonly objects: ObjectStore;
-  readonly clock: Clock;
   /** For topics without their own. Infinity keeps them forever. */
   readonly retentionMs: number;
-  readonly rules: () => RetentionRules;
+  readonly retention: { readonly rules: RetentionRules; readonly keep: KeepRules };
 }
 
 export class RetentionNote {
   readonly #options: RetentionNoteOptions;
   /** By topic: the noted retention, and what the rules said instead. */
-  readonly #lost = new Map<string, { ms: number; foundMs: number | undefined }>();
+  readonly #lost = new Map<string, { ms: number; foundMs: number | undefined; deletedBefore: number }>();
   #longestLostMs = 0;
-  #lostUntilMs = -Infinity;
-  /** Undefined until it is loaded. */
-  #savedText: string | undefined;
+  readonly #object: NoteObject;
 
   constructor(options: RetentionNoteOptions) {
     this.#options = options;
+    this.#object = new NoteObject(options.objects, RETENTIONS_KEY);
   }
 
   msOf(topic: string): number | undefined {
-    return this.#lost.get(topic)?.ms ?? this.#options.rules().keptMsOf(topic);
+    return this.#lost.get(topic)?.ms ?? this.#options.retention.rules.keptMsOf(topic);
   }
 
   get longestMs(): number {
-    return Math.max(this.#longestLostMs, this.#options.rules().longestMs());
+    return Math.max(this.#longestLostMs, this.#options.retention.rules.longestMs());
+  }
+
+  get lost(): TopicNumbers {
+    return new Map(Array.from(this.#lost, ([topic, { ms }]) => [topic, ms]));
   }
 
   /** What `save` would write. */
   get text(): string {
-    const all = new Map(this.#options.rules().all());
-    for (const [topic, { ms }] of this.#lost) all.set(topic, ms);
-    return JSON.stringify([...all].sort(([a], [b]) => a < b ? -1 : 1));
+    return noteText(this.#all);
+  }
+
+  get #all(): TopicNumbers {
+    return new Map([...this.#options.retention.rules.all(), ...this.lost]);
   }
 
   /** Call before anything is taken for expired. @throws errors of the object store */
   async load(): Promise<void> {
-    if (this.#savedText !== undefined) return;
-    const { objects, clock, rules, retentionMs } = this.#options;
-    const text = await objects.get(RETENTIONS_KEY).then(String, (error) => {
-      if (error instanceof MissingObjectError) return "[]";
-      throw error;
-    });
-    for (const [topic, ms] of parse(text, objects)) {
-      const foundMs = rules().keptMsOf(topic);
-      if (ms > (foundMs ?? retentionMs)) this.#lost.set(topic, { ms, foundMs });
+    if (this.#object.isLoaded) return;
+    const { objects, retention, retentionMs } = this.#options;
+    for (const [topic, ms] of await this.#object.load()) {
+      const foundMs = retention.rules.keptMsOf(topic);
+      if (ms <= (foundMs ?? retentionMs)) continue;
+      this.#lost.set(topic, { ms, foundMs, deletedBefore: retention.keep.deletedBefore(topic) });
     }
-    this.#savedText = text;
-    this.#lostUntilMs = clock.monotonicMs() + LOST_FOR_MS;
     this.review();
     if (this.#lost.size === 0) return;
     logger.warn(
-      "{place} has a longer retention for {count} topics than this broker's tables. Unless the tables come from " +
-        "another broker now, set it again within 7 days, or their older messages are deleted: {names}",
+      "{place} has a longer retention for {count} topics than this broker's tables. Their messages are kept that " +
+        "long until you set their retention: {names}",
       {
         place: `${objects.name}/${RETENTIONS_KEY}`,
         count: this.#lost.size,
@@ -80,34 +76,19 @@ export class RetentionNote {
     );
   }
 
-  /** Forgets the lost retentions that have been set again, or whose time is over. */
+  /** Forgets the lost retentions that have been set again, or whose topic has been deleted. */
   review(): void {
-    const { clock, rules } = this.#options;
-    if (clock.monotonicMs() >= this.#lostUntilMs) this.#lost.clear();
+    const { rules, keep } = this.#options.retention;
     this.#longestLostMs = 0;
-    for (const [topic, { ms, foundMs }] of this.#lost) {
-      if (rules().keptMsOf(topic) !== foundMs) this.#lost.delete(topic);
+    for (const [topic, { ms, foundMs, deletedBefore }] of this.#lost) {
+      const isDecided = rules.keptMsOf(topic) !== foundMs || keep.deletedBefore(topic) > deletedBefore;
+      if (isDecided) this.#lost.delete(topic);
       else this.#longestLostMs = Math.max(this.#longestLostMs, ms);
     }
   }
 
   /** Writes only after a change. @throws errors of the object store */
-  async save(): Promise<void> {
-    const { text } = this;
-    if (this.#savedText === undefined || text === this.#savedText) return;
-    await this.#options.objects.put(RETENTIONS_KEY, Buffer.from(text));
-    this.#savedText = text;
+  save(): Promise<void> {
+    return this.#object.save(this.#all);
   }
-}
-
-function parse(text: string, objects: ObjectStore): Map<string, number> {
-  try {
-    const noted = new Map<string, number>(JSON.parse(text));
-    if ([...noted].every(([topic, ms]) => typeof topic === "string" && ms > 0)) return noted;
-  } catch {
-    // Reported below.
-  }
-  throw new Error(
-    `${objects.name}/${RETENTIONS_KEY} is damaged; check the topics' retentions, then delete it`,
-  );
 }

@@ -64,6 +64,38 @@ export class SegmentIndex {
     return this.#topics.get(topic)?.values() ?? [];
   }
 
+  topics(): IteratorObject<string> {
+    return this.#topics.keys();
+  }
+
+  queueIdsOf(topic: string): Iterable<number> {
+    return this.#topics.get(topic)?.keys() ?? [];
+  }
+
+  /** The first segment that has the topic. */
+  firstSegmentOf(topic: string): Segment | undefined {
+    let first: Segment | undefined;
+    for (const [{ segment }] of this.queuesOf(topic)) {
+      if (segment.start < (first?.start ?? Infinity)) first = segment;
+    }
+    return first;
+  }
+
+  /** The log offset of that segment; Infinity if there is none. */
+  firstStartOf(topic: string): number {
+    return this.firstSegmentOf(topic)?.start ?? Infinity;
+  }
+
+  /** The store time of the topic's last message in this segment or an earlier one; 0 if there is none. */
+  lastMsUpTo({ start }: SegmentName, topic: string): number {
+    let lastMs = 0;
+    for (const spans of this.queuesOf(topic)) {
+      const count = bisect(0, spans.length, (at) => spans[at].segment.start <= start);
+      lastMs = Math.max(lastMs, spans[count - 1]?.lastMs ?? 0);
+    }
+    return lastMs;
+  }
+
   *queueEnds(): Iterable<{ topic: string; queueId: number; offset: number }> {
     for (const [topic, queues] of this.#topics) {
       for (const [queueId, spans] of queues) yield { topic, queueId, offset: spans.at(-1)!.end };
@@ -86,15 +118,6 @@ export class SegmentIndex {
       for (const [index, contents] of loaded.entries()) segmentIndex.#add(next[index], contents);
     }
     return segmentIndex;
-  }
-
-  /** The segments that begin a queue, oldest first, if `isWanted` for its topic. */
-  firstSegments(isWanted: (segment: Segment, topic: string) => boolean): Segment[] {
-    const found = new Set<Segment>();
-    for (const [topic, queues] of this.#topics) {
-      for (const [{ segment }] of queues.values()) if (isWanted(segment, topic)) found.add(segment);
-    }
-    return [...found].sort((a, b) => a.start - b.start);
   }
 
   /** Follows a segment whose contents were written again, and may have lost queues. */

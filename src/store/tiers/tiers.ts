@@ -13,7 +13,6 @@ import { requireRecord } from "../../protocol/message/records.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { bisect } from "../../base/collections/bisect.ts";
 import type { TimeBoundary } from "../queues/queue_entry.ts";
-import type { QueueTable } from "../queues/queue_table.ts";
 import type { KeyQueryResult, MessageLookup } from "../read/message_lookup.ts";
 import type { QueueReader } from "../read/queue_reader.ts";
 import type { GetLimits, GetResult, GetStatus } from "../types.ts";
@@ -29,7 +28,6 @@ const SEARCH_WIDTH = 16;
 const MAX_SEARCHES = 4;
 
 export interface TiersOptions extends ArchiveOptions {
-  readonly queues: QueueTable;
   readonly reader: Pick<QueueReader, "get">;
   readonly lookup: Pick<MessageLookup, "offsetByTime" | "queryByKey">;
   /** Whether queues may still point into deleted log files. */
@@ -83,6 +81,11 @@ export class Tiers {
       log.fileStart(log.flushedOffset) - Math.max(uploadedOffset, log.minOffset),
     );
     return { isUp: problem === undefined, state: problem ?? "up", storedBytes, backlogBytes };
+  }
+
+  /** Whether `queueEnds` is complete. */
+  get isListed(): boolean {
+    return this.archive.isCurrent;
   }
 
   /** The next offset of each queue, as far as object storage knows. May be incomplete during an outage. */

@@ -28,7 +28,7 @@ import {
   writeRow,
 } from "./format.ts";
 import { KeyTable } from "./key_table.ts";
-import type { Lifetimes } from "./lifetimes.ts";
+import type { Placement } from "./lifetimes.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
@@ -43,13 +43,16 @@ export interface UploadOptions {
   readonly log: Pick<CommitLog, "copyAsync" | "fileBytes" | "fileOf">;
   readonly objects: ObjectStore;
   readonly clock: Clock;
-  readonly lifetimes: Pick<Lifetimes, "placementOf">;
+  readonly placementOf: (topic: string) => Placement;
+  /** See `KeepRules`. */
+  readonly deletedBefore: (topic: string) => number;
 }
 
 interface PackedQueue {
   readonly topic: string;
   readonly queueId: number;
   readonly topicHash: number;
+  readonly deletedBefore: number;
   /** The records of the current part. */
   records: number[];
   blocks: (Row & { number: number })[];
@@ -172,7 +175,7 @@ class Upload {
 
   #note(frame: RecordFrame, bytes: Buffer, at: number): void {
     const queue = this.#queueOf(topicOf(frame, bytes), frame.queueId);
-    if (queue === undefined) return;
+    if (queue === undefined || frame.physicalOffset < queue.deletedBefore) return;
     const { queueOffset, storeTimestampMs } = frame;
     // As in `enqueue`: offset 0 means that the topic was recreated, and other offsets must advance.
     if (queueOffset === 0) Object.assign(queue, { records: [], blocks: [], last: -1 });
@@ -188,7 +191,7 @@ class Upload {
     let queues = this.#topics.get(topic);
     if (queues === undefined) {
       if (this.#topics.has(topic)) return undefined;
-      const placement = this.#options.lifetimes.placementOf(this.#name, topic);
+      const placement = this.#options.placementOf(topic);
       if (placement === "SEPARATE") this.#separate.add(topic);
       queues = placement && new Map();
       this.#topics.set(topic, queues);
@@ -196,7 +199,8 @@ class Upload {
     let queue = queues?.get(queueId);
     if (queues === undefined || queue !== undefined) return queue;
     const topicHash = keyHash(Buffer.from(topic), 0, Buffer.byteLength(topic));
-    queue = { topic, queueId, topicHash, records: [], blocks: [], last: -1, firstMs: 0 };
+    const deletedBefore = this.#options.deletedBefore(topic);
+    queue = { topic, queueId, topicHash, deletedBefore, records: [], blocks: [], last: -1, firstMs: 0 };
     queues.set(queueId, queue);
     return queue;
   }

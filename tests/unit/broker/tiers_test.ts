@@ -197,6 +197,20 @@ test("a new slave knows the tiered queues once it has copied its master's tables
     assert.equal(await slave.admin.maxOffset("Old", 0), COUNT);
   }));
 
+test("a new slave continues the tiered queues although object storage is away until it is master", () =>
+  withHistory(async (set, bucket) => {
+    const { master, slave } = set;
+    renameSync(bucket, `${bucket}.away`);
+    await slave.start();
+    await until(() => existsSync(join(slave.store, "config", "timercheck")));
+    await master.stop();
+    await slave.stop();
+    await slave.start({}, "brokerRole=ASYNC_MASTER", "brokerId=0");
+    assert.equal((await set.send(slave, "Old", { body: "later" })).fields?.queueOffset, `${COUNT}`);
+    renameSync(`${bucket}.away`, bucket);
+    await eventually(async () => (await pulled(set, slave, 0))[0] === SENT[0]);
+  }));
+
 test("a master that has lost its disk continues the tiered queues", () =>
   withHistory(async (set) => {
     const { master, slave } = set;

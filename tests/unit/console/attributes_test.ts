@@ -10,7 +10,18 @@ import { withScene } from "./scene.ts";
 
 const PATIENT = { timeout: 300_000 };
 /** Each setting takes at least two of these that are not its default. */
-const SAMPLES = ["20s", "90s", "first", "2030-01-31T08:00:00.123Z", "31", "71", inDays(1), inDays(2)];
+const SAMPLES = [
+  "20s",
+  "90s",
+  "first",
+  "2030-01-31T08:00:00.123Z",
+  "31",
+  "71",
+  inDays(1),
+  inDays(2),
+  "yes",
+  "no",
+];
 
 function inDays(count: number): string {
   return new Date(Date.now() + count * 86_400_000).toISOString().replace(/\.\d+/, "");

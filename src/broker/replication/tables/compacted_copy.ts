@@ -56,7 +56,7 @@ export async function fetchCompacted(
 export async function lacksCompacted(
   peer: Pick<MasterApi, "maxOffset">,
   store: CompactingStore & NumberedStore,
-  topics: Pick<Topics, "get" | "has">,
+  topics: Pick<Topics, "get" | "has" | "table">,
 ): Promise<boolean> {
   const compacted = new Set(store.compacted.topics());
   if (compacted.size === 0 || store.minPhysicalOffset === 0) return false;
@@ -75,7 +75,7 @@ export async function restoreCompacted(
   { address, api }: { address: string; api: MasterApi },
   { store, topics, deletedTopics, clock }: {
     store: CompactingStore & NumberedStore;
-    topics: Pick<Topics, "get" | "has">;
+    topics: Pick<Topics, "get" | "has" | "table">;
     deletedTopics: { readonly ends: ReadonlyMap<string, number> };
     clock: Clock;
   },

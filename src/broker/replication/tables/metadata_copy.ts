@@ -23,7 +23,7 @@ import { compactedQueues, type CompactingStore, fetchCompacted } from "./compact
 import { OffsetFollower } from "./offset_follower.ts";
 import type { PeerOffsets } from "./offset_reader.ts";
 import { type DelayDelivery, levelOffsets } from "../../schedule/delay_delivery.ts";
-import { missingQueueStarts, type QueueStart } from "./queue_numbers.ts";
+import { hasQueues, missingQueueStarts, type QueueStart } from "./queue_numbers.ts";
 import { fetchRetained, type RetainingStore } from "./retained_copy.ts";
 import type { OffsetResets } from "../../offsets/offset_resets.ts";
 import type { RequestModes } from "../../clients/request_modes.ts";
@@ -44,6 +44,8 @@ export interface MetadataCopyOptions {
 const PERIOD_MS = 10_000;
 /** Per round, so that a large compacted topic does not hold up the other tables. */
 const FETCH_MS = 8000;
+/** Which messages a master keeps for its groups changes with their offsets. */
+const RECHECK_RETAINED_MS = 60_000;
 
 export class MetadataCopy {
   readonly #options: MetadataCopyOptions;
@@ -193,14 +195,18 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
 
 function retainedStep(tables: CopiedTables): CopyStep {
   const { store, clock } = tables;
-  let completeAt: { logStart: number; retentions: object | undefined } | undefined;
+  let completeAt: { logStart: number; retentions: object | undefined; timeMs: number } | undefined;
   return {
     what: "retained messages",
     kind: "bulk",
     async copy(master) {
       const [logStart, retentions] = [store.minPhysicalOffset, store.retention?.rules.all()];
-      if (completeAt?.logStart === logStart && completeAt.retentions === retentions) return;
-      if (await fetchRetained(master, tables, clock, FETCH_MS)) completeAt = { logStart, retentions };
+      const timeMs = clock.monotonicMs();
+      const isSame = completeAt?.logStart === logStart && completeAt.retentions === retentions;
+      if (
+        isSame && (timeMs - completeAt!.timeMs < RECHECK_RETAINED_MS || !store.retention?.keep.keepsAny())
+      ) return;
+      if (await fetchRetained(master, tables, clock, FETCH_MS)) completeAt = { logStart, retentions, timeMs };
     },
   };
 }
@@ -210,7 +216,7 @@ function queueStartsStep({ clock, topics, offsets, log, store }: CopiedTables): 
   const numbers = new DeferredTable<readonly QueueStart[]>(log, clock);
   const start = (queues: readonly QueueStart[]) =>
     eachSliced(clock, queues, ({ topic, queueId, nextOffset }) => {
-      if (topics.has(topic)) store.startQueueAt(topic, queueId, nextOffset);
+      if (hasQueues(topics, topic)) store.startQueueAt(topic, queueId, nextOffset);
     });
   let endBefore = Infinity;
   return {

@@ -5,6 +5,8 @@
  */
 import { nextTurn } from "../../../base/loop/slices.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
+import { DECISIONS_TOPIC } from "../../../protocol/message/private_topics.ts";
+import { isInternalTopic } from "../../../protocol/topic_rules.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { CommittedOffset } from "../../offsets/offset_table.ts";
@@ -25,22 +27,33 @@ export interface QueueStart {
 
 const OFFSETS_PER_TURN = 10_000;
 
-/** Asks the other broker for the next offset of each queue that is empty here, but has consumer offsets or tiered messages. */
+/** The decisions about dead letters are in no table, but leave the log with their letters. */
+export function hasQueues(topics: Pick<Topics, "has">, topic: string): boolean {
+  return topics.has(topic) || topic === DECISIONS_TOPIC;
+}
+
+/**
+ * Asks the other broker for the next offset of each queue that is empty here, but has consumer offsets or tiered
+ * messages. While object storage can't be listed, any queue may have such messages.
+ */
 export async function missingQueueStarts(
   other: Pick<MasterApi, "maxOffset">,
   positions: Iterable<CommittedOffset>,
   store: NumberedStore,
-  topics: Pick<Topics, "has">,
+  topics: Pick<Topics, "has" | "table">,
 ): Promise<QueueStart[]> {
   // A complete log covers every queue.
   if (store.minPhysicalOffset === 0) return [];
   const numbers = new Map<string, QueueStart>();
   const tiered = Array.from(await store.tiers?.queueEnds() ?? [], (end) => ({ ...end, group: "" }));
+  const unlisted = store.tiers?.isListed === false ? allQueues(topics) : [];
   let count = 0;
-  for (const { group, topic, queueId, offset } of [tiered, positions].values().flatMap((list) => list)) {
+  for (
+    const { group, topic, queueId, offset } of [tiered, positions, unlisted].values().flatMap((list) => list)
+  ) {
     if (++count % OFFSETS_PER_TURN === 0) await nextTurn();
     const isKnown = offset <= 0 || store.maxOffset(topic, queueId) > 0 || numbers.has(`${queueId}@${topic}`);
-    if (isKnown || isBrokerGroup(group) || !topics.has(topic)) continue;
+    if (isKnown || isBrokerGroup(group) || !hasQueues(topics, topic)) continue;
     const nextOffset = await other.maxOffset(topic, queueId).catch((error) => {
       if (!(error instanceof ResponseError)) throw error;
       return 0; // The topic was deleted there.
@@ -53,4 +66,12 @@ export async function missingQueueStarts(
     });
   }
   return [...numbers.values()].filter(({ nextOffset }) => nextOffset > 0);
+}
+
+/** Their offsets are unknown. */
+function* allQueues({ table }: Pick<Topics, "table">): Iterable<CommittedOffset> {
+  for (const { topicName: topic, readQueueNums, writeQueueNums } of table.values()) {
+    const count = isInternalTopic(topic) ? 0 : Math.max(readQueueNums, writeQueueNums);
+    for (let queueId = 0; queueId < count; queueId++) yield { group: "", topic, queueId, offset: Infinity };
+  }
 }

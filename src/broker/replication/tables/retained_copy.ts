@@ -25,7 +25,7 @@ export type RetainingStore = NumberedStore & Partial<Pick<MessageStore, "retenti
 
 interface Sources {
   readonly store: RetainingStore;
-  readonly topics: Pick<Topics, "has">;
+  readonly topics: Pick<Topics, "has" | "table">;
 }
 
 type Peer = Pick<MasterApi, "body" | "maxOffset">;
@@ -102,7 +102,8 @@ export async function restoreRetained(
 /** Undefined while there is no reason to ask. `tier` is this store's, and is opened only if the peer has segments. */
 async function offerOf(peer: Peer, store: RetainingStore) {
   const isShared = store.tiers?.isLocal === false;
-  if (isShared || store.minPhysicalOffset === 0 || !store.retention?.rules.longestMs()) return undefined;
+  const mayRetain = store.retention?.rules.longestMs() || store.retention?.keep.keepsAny();
+  if (isShared || store.minPhysicalOffset === 0 || !mayRetain) return undefined;
   const body = await peer.body(RequestCode.GET_RETAINED_SEGMENTS, {}).catch((error) => {
     if (error instanceof ResponseError && error.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return null;
     throw error;

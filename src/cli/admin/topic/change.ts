@@ -16,6 +16,7 @@ import {
 import { confirm } from "../../command/confirm.ts";
 import { configJson } from "../../../admin/topics/topic_facts.ts";
 import { warnOfSeveralSets } from "./dedup.ts";
+import { KEEP_UNTIL_CONSUMED } from "../../../protocol/keep.ts";
 import { RESERVE_TIME, retentionMsOf } from "../../../protocol/retention.ts";
 import { TOPIC_SETTINGS } from "../../../admin/attribute_settings.ts";
 import { attributeOptions, givenAttributes } from "../attribute_options.ts";
@@ -182,12 +183,13 @@ async function confirmLosses(
   await confirm(surroundings, false, `Remove queues of ${change.topic} that hold ${what}`);
 }
 
-/** Only a topic's own retention keeps messages that the log has dropped, so only its end can't be undone. */
+/** Whether messages that the log has dropped may go too, which can't be undone. */
 function mayShortenRetention({ before, after }: TopicChange["brokers"][number]): boolean {
   const [beforeMs = 0, afterMs = 0] = [before, after].map((one) =>
     retentionMsOf(one?.attributes.get(RESERVE_TIME))
   );
-  return afterMs < beforeMs;
+  const [wasOff, isOff] = [before, after].map((one) => one?.attributes.get(KEEP_UNTIL_CONSUMED) === "false");
+  return afterMs < beforeMs || (before !== undefined && isOff && !wasOff);
 }
 
 /** @throws UsageError */

@@ -39,7 +39,7 @@ test("a broker that has lost its disk leaves the history in tiered storage", () 
     assert.deepEqual(await consume(await open(site, retentions, {}, { tierMs: MINUTE_MS }), "Audit"), sent);
   }));
 
-test("a retention that was lost while the store was closed lasts for a week, or until it is set", () =>
+test("a retention that was lost while the store was closed lasts until it is set", () =>
   Site.with(async (site) => {
     const retentions = new Map([["%DLQ%billing", YEAR_MS], ["Audit", YEAR_MS]]);
     let store = await open(site, retentions);
@@ -57,10 +57,13 @@ test("a retention that was lost while the store was closed lasts for a week, or 
     retentions.set("Audit", 2 * DAY_MS);
     assert.deepEqual(await consume(store, "Audit"), audit);
 
-    leap(site, 2 * DAY_MS);
+    site.clock.setBack(-2 * DAY_MS);
     await site.until(() => !holds(site.path("store/retained"), "audit"));
     assert.deepEqual(await consume(store, "%DLQ%billing"), dead);
-    leap(site, 5 * DAY_MS);
+    site.clock.setBack(-100 * DAY_MS);
+    await work(site, store);
+    assert.deepEqual(await consume(store, "%DLQ%billing"), dead);
+    retentions.set("%DLQ%billing", DAY_MS);
     await site.until(() => !holds(site.path("store/retained"), "dead"));
   }));
 

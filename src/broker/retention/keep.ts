@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Tells the store which messages have yet to be consumed. It uses only what slaves have too: the tables of topics,
+ * groups and offsets, and the decisions about dead letters. Stale offsets or decisions only keep more.
+ */
+import type { BrokerSettings } from "../../config/broker_settings.ts";
+import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import { groupOfName } from "../../protocol/broadcast.ts";
+import { isMirrorReader, isServiceReader, KEEP_UNTIL_CONSUMED, unkeptKindOf } from "../../protocol/keep.ts";
+import { parentOrSelf } from "../../protocol/lite.ts";
+import { retryTopicsOf } from "../../protocol/message/copies.ts";
+import { dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { isLightName, isSystemGroup } from "../../protocol/topic_name.ts";
+import type { KeepRules } from "../../store/types.ts";
+import type { Groups } from "../groups/groups.ts";
+import type { DeletedTopics } from "../topics/deleted_topics.ts";
+import type { Topics } from "../topics/topics.ts";
+import type { RetentionSources } from "./rules.ts";
+
+/** Stands for the operator who has yet to settle a dead letter, and for the first group of a topic without any. */
+export const NO_READER = "";
+
+export interface KeepSources {
+  readonly settings: () => Pick<BrokerSettings, "keepUntilConsumed">;
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly deletedTopics: Pick<DeletedTopics, "ends">;
+  readonly offsets: RetentionSources["offsets"] & {
+    query(group: string, topic: string, queueId: number): number;
+    pendingReset(group: string, topic: string, queueId: number): number | undefined;
+  };
+}
+
+export class Keep implements KeepRules {
+  /** The queue offset of the first dead letter that is neither resent nor dropped. */
+  firstOpenLetter = (_topic: string, _queueId: number) => 0;
+  readonly #sources: KeepSources;
+  #marked: { readonly version: object; readonly topics: readonly string[] } | undefined;
+  #copies: { readonly inputs: readonly unknown[]; readonly topics: ReadonlySet<string> } | undefined;
+
+  constructor(sources: KeepSources) {
+    this.#sources = sources;
+  }
+
+  keepsAny(): boolean {
+    return this.#sources.settings().keepUntilConsumed || this.#markedTopics().length > 0;
+  }
+
+  keeps(topic: string): boolean | undefined {
+    const { topics, settings } = this.#sources;
+    const config = topics.table.get(topic);
+    if (topics.isSystemTopic(topic) || isLightName(topic) || unkeptKindOf(topic, config?.attributes)) {
+      return false;
+    }
+    const own = config && ownSettingOf(config);
+    if (own !== undefined) return own;
+    return settings().keepUntilConsumed || this.#copyTopics().has(topic) ? true : undefined;
+  }
+
+  firstUnconsumed(topic: string, queueId: number): number {
+    return this.readersOf(topic)
+      .reduce((first, reader) => Math.min(first, this.offsetOf(reader, topic, queueId)), Infinity);
+  }
+
+  /** The names under which offsets hold the topic's messages, or `NO_READER`. A mirror alone consumes nothing. */
+  readersOf(topic: string): string[] {
+    const { offsets, groups } = this.#sources;
+    const readers = offsets.groupsOf(topic).filter((name) =>
+      isServiceReader(name) || (!isSystemGroup(name) && groups.has(groupOfName(name)))
+    );
+    return isDlqTopic(topic) || readers.every(isMirrorReader) ? [...readers, NO_READER] : readers;
+  }
+
+  /** A reader needs all of a queue in which it has no offset. */
+  offsetOf(reader: string, topic: string, queueId: number): number {
+    if (reader === NO_READER) return isDlqTopic(topic) ? this.firstOpenLetter(topic, queueId) : 0;
+    const { offsets } = this.#sources;
+    const reset = offsets.pendingReset(reader, topic, queueId) ?? Infinity;
+    return Math.max(0, Math.min(reset, offsets.query(reader, topic, queueId)));
+  }
+
+  deletedBefore(topic: string): number {
+    return this.#sources.deletedTopics.ends.get(topic) ?? 0;
+  }
+
+  purgedBeforeMs(topic: string): number | undefined {
+    const { table } = this.#sources.topics;
+    return (table.get(topic) ?? table.get(parentOrSelf(topic)))?.purgedBeforeMs;
+  }
+
+  /** The topics that are kept whatever the broker's setting is. */
+  #markedTopics(): readonly string[] {
+    const { table, dataVersion: version } = this.#sources.topics;
+    if (this.#marked?.version !== version) {
+      const topics = table.values().filter(ownSettingOf).map(({ topicName }) => topicName).toArray();
+      this.#marked = { version, topics };
+    }
+    return this.#marked.topics;
+  }
+
+  /** The retry and dead-letter topics of the groups that read a marked topic. */
+  #copyTopics(): ReadonlySet<string> {
+    const { offsets } = this.#sources;
+    const marked = this.#markedTopics();
+    const inputs = [marked, offsets.dataVersion, offsets.rowCount];
+    if (!this.#copies?.inputs.every((input, index) => input === inputs[index])) {
+      const topics = marked.flatMap((topic) =>
+        offsets.groupsOf(topic).map(groupOfName)
+          .flatMap((group) => [...retryTopicsOf(topic, group), dlqTopicOf(group)])
+      );
+      this.#copies = { inputs, topics: new Set(topics) };
+    }
+    return this.#copies.topics;
+  }
+}
+
+/** A topic that the catalog has closed waits for an operator's decision. */
+function ownSettingOf({ attributes, closedPerm }: TopicConfig): boolean | undefined {
+  if (closedPerm !== undefined) return true;
+  const value = attributes.get(KEEP_UNTIL_CONSUMED);
+  return value === undefined ? undefined : value === "true";
+}
