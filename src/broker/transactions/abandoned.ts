@@ -6,8 +6,6 @@
  * That one lies later in the log and so never expires first. A successor (the committed message, a new half
  * message, or a copy that outlives the log file) is stored before the closing record, so a crash loses nothing.
  * Reading closes a record that has a successor, because a crash, Apache or an older version may have left it open.
- *
- * Slaves know only the first waiting record, which is a consumer offset of `CID_RMQ_SYS_TRANS`.
  */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
@@ -20,17 +18,17 @@ import { Property } from "../../protocol/message/properties.ts";
 import { decodeRecords } from "../../protocol/message/records.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import type { LogHolder } from "../../store/cleaning/holders.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { type AppendKind, type MessageDraft, StoreRefusedError } from "../../store/types.ts";
 import type { Outcome } from "../durability/durability.ts";
-import { isDeposed } from "../durability/put_outcome.ts";
 import { messageAt } from "../queue_records.ts";
 import { PrivateQueue } from "../state/private_queue.ts";
 import { placeOfMessage, type PlaceWatch } from "../state/unreadable_places.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
 import { type AbandonedEntry, AbandonedTable, transactionKeyOf } from "./abandoned_table.ts";
-import { GIVEN_UP_TOPIC, type Half, HALF_TOPIC, halfOf, toGivenUp, TRANSACTION_GROUP } from "./half.ts";
+import { GIVEN_UP_TOPIC, type Half, HALF_TOPIC, halfOf, toGivenUp } from "./half.ts";
 import type { TransactionsOptions } from "./transactions.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -38,7 +36,7 @@ const logger = getLogger(["rmq", "broker"]);
 export interface AbandonedOptions extends
   Pick<
     TransactionsOptions,
-    "whenStored" | "offsets" | "statistics" | "clock" | "unreadable" | "storeHost"
+    "whenStored" | "statistics" | "clock" | "unreadable" | "storeHost"
   > {
   readonly store: MessageStore;
   readonly topics: Pick<Topics, "has">;
@@ -60,7 +58,7 @@ const PAGE_BYTES = 4 << 20;
 /** How many of the newest records with a transaction's id are searched for its successor. */
 const MAX_NAMESAKES = 4;
 
-export class AbandonedTransactions {
+export class AbandonedTransactions implements LogHolder {
   readonly name = "abandoned transactions";
   readonly #options: AbandonedOptions;
   readonly #closings: PrivateQueue;
@@ -69,8 +67,6 @@ export class AbandonedTransactions {
   #table: AbandonedTable | undefined;
   /** The last deletion of TRANS_CHECK_MAX_TIME_TOPIC itself, after which its offsets start again. */
   #queueDeletedAt = 0;
-  /** The closing of all earlier records is flushed. -1 until that is known. */
-  #keptOffset = -1;
   /** The end of the log at recent decisions of operators, by key. */
   readonly #decidedAt = new Map<string, number>();
   #lastDecidedAt = 0;
@@ -95,10 +91,10 @@ export class AbandonedTransactions {
     await this.#serially(() => Promise.resolve());
   }
 
-  /** Reads new records and saves the progress, in the background. */
+  /** Reads new records in the background. */
   refresh(): void {
     if (this.#endOffset === 0 && this.#table === undefined) return;
-    this.#refreshing ??= this.#keepProgress().catch(this.#logFailure).finally(() => {
+    this.#refreshing ??= this.inTurn(() => {}).catch(this.#logFailure).finally(() => {
       this.#refreshing = undefined;
     });
   }
@@ -168,18 +164,14 @@ export class AbandonedTransactions {
     }).catch(this.#logFailure);
   }
 
+  /** A slave has no table, and so keeps each file with such records until its master has deleted it. */
   firstNeededOffset(): number {
-    const { offsets, isSlave } = this.#options;
-    const offset = isSlave ? offsets.query(TRANSACTION_GROUP, GIVEN_UP_TOPIC, 0) : this.#keptOffset;
-    // Apache and older masters carry nothing forward, so their slave would hold the log forever.
-    if (isSlave && offset < 0) return Infinity;
-    return this.#logOffsetOf(Math.max(offset, this.#firstInLog())) ?? Infinity;
+    const first = this.#isQueueDeleted ? 0 : this.#table?.closed.first ?? 0;
+    return this.#logOffsetOf(Math.max(first, this.#firstInLog())) ?? Infinity;
   }
 
   async carryForward(endOffset: number): Promise<void> {
-    if (this.#options.isSlave) return;
     while (await this.inTurn((table) => this.#carryPage(table, endOffset)));
-    await this.#keepProgress();
   }
 
   /** @returns whether there was anything to carry */
@@ -188,7 +180,7 @@ export class AbandonedTransactions {
     // Without its topic, nobody can see or decide a transaction.
     const copyOf = ({ topic, half }: Abandoned) =>
       this.#options.topics.has(topic) ? toGivenUp(half) : undefined;
-    const closings = page.map((one) => this.#close(one, copyOf(one), "state"));
+    const closings = page.map((one) => this.#close(one, copyOf(one), "carry"));
     await Promise.allSettled(closings);
     await Promise.all(closings);
     return page.length > 0;
@@ -203,16 +195,6 @@ export class AbandonedTransactions {
     }
   }
 
-  async #keepProgress(): Promise<void> {
-    const { store, offsets } = this.#options;
-    const [table, first] = await this.inTurn((table) => [table, table.closed.first] as const);
-    if (first <= this.#keptOffset) return;
-    await store.flush();
-    if (this.#isStopped || table !== this.#table) return;
-    this.#keptOffset = first;
-    offsets.commit(TRANSACTION_GROUP, GIVEN_UP_TOPIC, 0, first);
-  }
-
   async #update(): Promise<AbandonedTable> {
     const { clock, deletedTopics, isSlave } = this.#options;
     if (isSlave) {
@@ -220,8 +202,9 @@ export class AbandonedTransactions {
     }
     this.#requireRunning();
     const deletedAt = (topic: string) => deletedTopics.ends.get(topic) ?? 0;
-    if (deletedAt(GIVEN_UP_TOPIC) > this.#queueDeletedAt) {
-      [this.#table, this.#keptOffset, this.#queueDeletedAt] = [undefined, -1, deletedAt(GIVEN_UP_TOPIC)];
+    if (this.#isQueueDeleted) {
+      this.#table = undefined;
+      this.#queueDeletedAt = deletedAt(GIVEN_UP_TOPIC);
     }
     this.#table ??= await this.#readClosings();
     const table = this.#table;
@@ -328,6 +311,10 @@ export class AbandonedTransactions {
     return this.#closings.appendState(Buffer.from(String(offset)));
   }
 
+  get #isQueueDeleted(): boolean {
+    return (this.#options.deletedTopics.ends.get(GIVEN_UP_TOPIC) ?? 0) > this.#queueDeletedAt;
+  }
+
   get #endOffset(): number {
     return this.#options.store.maxOffset(GIVEN_UP_TOPIC, 0);
   }
@@ -348,7 +335,7 @@ export class AbandonedTransactions {
   }
 
   readonly #logFailure = (error: unknown): void => {
-    if (this.#isStopped || error instanceof ResponseError || isDeposed(error)) return;
+    if (this.#isStopped || error instanceof ResponseError) return;
     logger.error("can't update the abandoned transactions, will retry: {error}", { error });
   };
 }

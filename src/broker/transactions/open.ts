@@ -90,6 +90,7 @@ export function openTransactions(parts: TransactionParts): TransactionService {
     deletedTopics: parts.deletedTopics,
     isSlave: parts.isSlave,
   });
+  parts.store.holders.add(abandoned);
   const check = new TransactionCheck({
     store: parts.store,
     mayProduce: parts.mayProduce,

@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Transactions whose producer can't reach its database, as an operator meets them. */
 import assert from "node:assert/strict";
+import { readdirSync, utimesSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { Producer } from "../../../src/client/producer.ts";
-import { eventually } from "../../harness/until.ts";
+import { testUnless } from "../../harness/skips.ts";
+import { eventually, until } from "../../harness/until.ts";
+import { etcdMissing } from "../failover/etcd.ts";
 import { fault, problems } from "./catalogue.ts";
-import { Site } from "./site.ts";
+import { LOG_FILE_BYTES, Site, type SiteBroker } from "./site.ts";
 
 const HASTY = ["transactionCheckMax=2", "transactionCheckInterval=50", "transactionTimeOut=0"];
 
@@ -66,6 +70,57 @@ test("an operator commits one abandoned transaction, drops one, and has the othe
     await untilCounts(site, 299, 0);
     await problems(site);
   }));
+
+const CLEANS_SOON = [
+  ...["cleanResourceInterval=20", "deleteCommitLogFilesInterval=0", "flushDiskType=SYNC_FLUSH"],
+  ...["flushIntervalConsumeQueue=20", "flushConsumeQueueThoroughInterval=20"],
+  `deleteWhen=${Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";")}`,
+];
+
+/** Fills the current log file, and waits until the brokers have deleted it. */
+async function deleteLog(site: Site, brokers: readonly SiteBroker[], cause: "age" | "space"): Promise<void> {
+  const filesOf = ({ store }: SiteBroker) =>
+    readdirSync(join(store, "commitlog")).map((name) => join(store, "commitlog", name));
+  await site.topic(cause, 3, "x".repeat(LOG_FILE_BYTES * 0.4));
+  const oldest = brokers.map((broker) => filesOf(broker).sort()[0]);
+  if (cause === "age") { for (const file of oldest) utimesSync(file, 1, 1); }
+  else for (const { disk } of brokers) disk.usedPercent = 96;
+  await until(() => brokers.flatMap(filesOf).every((file) => !oldest.includes(file)));
+  for (const { disk } of brokers) disk.usedPercent = 10;
+  await problems(site, "transactionsAbandoned");
+}
+
+test("abandoned transactions outlive an expired log file and a full disk", () =>
+  Site.with(async (site) => {
+    const broker = await site.broker("broker-a", ...HASTY, ...CLEANS_SOON);
+    const { ids } = await abandon(site, 300);
+    await site.rmq.ok("message", "decide", "orders", ids[1], "--drop", "--yes");
+    await deleteLog(site, [broker], "age");
+    await deleteLog(site, [broker], "space");
+    await broker.start();
+    const { decided } = await site.rmq.json("message", "decide", "orders", "--all", "--commit", "--yes");
+    assert.deepEqual(decided.sort(), ids.toSpliced(1, 1).sort());
+    await untilCounts(site, 299, 0);
+  }));
+
+testUnless(etcdMissing)(
+  "abandoned transactions outlive their log file and a failover",
+  { timeout: 240_000 },
+  () =>
+    Site.with(async (site) => {
+      const { members } = await site.controlledSet(2, ...HASTY, ...CLEANS_SOON);
+      const { ids } = await abandon(site, 3);
+      await deleteLog(site, members, "age");
+      await site.rmq.ok("message", "decide", "orders", ids[0], "--commit", "--yes");
+      await site.rmq.ok("message", "decide", "orders", ids[1], "--drop", "--yes");
+      await members[0].stop();
+      await site.inSync(1);
+      await untilCounts(site, 1, 1);
+      const { decided } = await site.rmq.json("message", "decide", "orders", "--all", "--commit", "--yes");
+      assert.deepEqual(decided, [ids[2]]);
+      await untilCounts(site, 2, 0);
+    }),
+);
 
 test("a recreated topic does not inherit abandoned transactions", () =>
   Site.with(async (site) => {
