@@ -206,6 +206,19 @@ groups:
         annotations:
           summary: "{{ $labels.consumer_group }} misses messages because of its subscription ({{ $labels.symptom }})"
           description: "Its filter matches nothing, its members subscribe differently, or its topic does not exist. rmq doctor shows the details."
+      - alert: RmqGroupSkipsWanted
+        expr: max by (cluster, consumer_group, topic) (rmq_consumer_symptom{symptom="skipsWanted"})
+        labels: { severity: critical }
+        annotations:
+          summary: "Members of {{ $labels.consumer_group }} skip each other's messages of {{ $labels.topic }}"
+          description: "No member subscribes to all that the others do. rmq doctor counts the messages."
+      - alert: RmqGroupSharesClientId
+        expr: max by (cluster, consumer_group) (rmq_consumer_symptom{symptom="sharedClientId"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Members of {{ $labels.consumer_group }} share a client id"
+          description: "Only one of them gets messages. rmq group members shows their addresses."
       - alert: RmqBacklogNearExpiry
         expr: |
           max by (cluster, consumer_group, topic) (

@@ -103,7 +103,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   );
   const tables = { store, topics, groups, offsets, ...notes };
   await reconcileTables(context, tables, { network, givesUpSlaveLog, stopping, takeUsers });
-  const { clients, locks, filters } = openClients(context, store);
+  const { clients, locks, filters } = openClients(context, store, groups);
   const membership = options.join?.(context, store, network);
   markRecovered();
 
@@ -236,7 +236,11 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     { store, clients, groups, topics, offsets },
     replicaSet,
   );
-  const staticTopics = openStaticTopics(context, { topics, route }, hold);
+  const staticTopics = openStaticTopics(
+    context,
+    { topics, route, filterOf: clients.wanted.ownFilterOf },
+    hold,
+  );
   const dedup = openDedup(context, { store, topics, deletedTopics }, options.recentMessages);
   const fastStore = dedup.screen(fastIntakeOf({ store, durability, putTimes, clock, requireMembers }));
   const diagnostics = openDiagnostics({

@@ -183,6 +183,10 @@ function findingOf(
       return clusterFinding("groupFiltersAll", { ...values, filter: printable(detail) });
     case "subscriptionsDiffer":
       return clusterFinding("groupSubscriptionsDiffer", { ...values, subscriptions: printable(detail) });
+    case "skipsWanted":
+      return clusterFinding("groupSkipsWanted", values);
+    case "sharedClientId":
+      return clusterFinding("groupSharesClientId", { ...values, client: printable(detail) });
     case "unknownTopic":
       return clusterFinding("groupTopicUnknown", values);
     case "deadLetters":

@@ -125,8 +125,32 @@ export const CONSUMER_KINDS = {
     subject,
     finding: ["has members that subscribe differently: {subscriptions}", "的成员订阅不一致：{subscriptions}"],
     advice: [
-      "They skip or hold up each other's messages. Give all members the same topics and filters, or separate groups.",
-      "它们会跳过或阻塞彼此的消息。请让所有成员使用相同的主题和过滤条件，或改用不同的消费组。",
+      "Some may be idle, or hold up the others: see `rmq group members {group}`. Give all members the same topics and filters, or separate groups.",
+      "部分成员可能空闲或阻塞其他成员，请查看 `rmq group members {group}`。请让所有成员使用相同的主题和过滤条件，或改用不同的消费组。",
+    ],
+  },
+  groupSkipsWanted: {
+    state: "problem",
+    subject,
+    finding: [
+      "has skipped {count:count} {count|message|messages} of {topic} that some of its members want; the oldest is {ageMs:time} old",
+      "跳过了 {topic} 中部分成员需要的 {count:count} 条消息，最早的一条发送于 {ageMs:time}前",
+    ],
+    advice: [
+      "No member subscribes to all that the others do. Deploy a version that does, then get the messages with `rmq offset reset`.",
+      "没有任何成员的订阅包含其他成员的全部订阅。请先发布这样的版本，再用 `rmq offset reset` 重新消费这些消息。",
+    ],
+  },
+  groupSharesClientId: {
+    state: "warning",
+    subject,
+    finding: [
+      "has several processes with the client id {client}, of which only one gets messages",
+      "有多个进程使用客户端 ID {client}，其中只有一个能收到消息",
+    ],
+    advice: [
+      "Give each its own id, in Java with `setInstanceName`. `rmq group members {group}` shows their addresses.",
+      "请为每个进程设置不同的 ID（Java 中使用 `setInstanceName`）。`rmq group members {group}` 会显示它们的地址。",
     ],
   },
   groupTopicUnknown: {

@@ -5,7 +5,7 @@ import { printable } from "../../base/text/printable.ts";
 import { mqttGroupOf } from "../../protocol/mqtt_groups.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import { groupConfigOf, groupConfigs, onlineGroup } from "../../requests/groups.ts";
-import type { ClientConnection, OnlineGroup } from "../../protocol/bodies/client_connections.ts";
+import type { ClientConnection, IdleReason, OnlineGroup } from "../../protocol/bodies/client_connections.ts";
 import type { ConsumeStats, GroupQueueOffsets } from "../../protocol/bodies/consume_stats.ts";
 import type { GroupConfig } from "../../protocol/bodies/subscription_group.ts";
 import type { Broker, BrokerChoice, Cluster } from "../cluster.ts";
@@ -84,9 +84,12 @@ export async function membershipOf(
   });
   const members = new Map<string, GroupMemberFacts>();
   for (const [broker, online] of answers) {
+    let standbyCount = 0;
     for (const connection of online?.connections ?? []) {
-      const known = members.get(connection.clientId)?.brokers ?? [];
-      members.set(connection.clientId, { ...connection, brokers: [...known, broker.name] });
+      // A process that stands by for another with its id gets a row of its own.
+      const key = `${connection.idle === "sharedId" ? ++standbyCount : 0} ${connection.clientId}`;
+      const known = members.get(key)?.brokers.filter((name) => name !== broker.name) ?? [];
+      members.set(key, { ...connection, brokers: [...known, broker.name] });
     }
   }
   return {
@@ -94,6 +97,11 @@ export async function membershipOf(
     online: answers.map(([, online]) => online).find((online) => online !== undefined),
   };
 }
+
+export const IDLE_TEXTS: Record<IdleReason, readonly [english: string, chinese: string]> = {
+  narrower: ["another member subscribes to more", "另一个成员的订阅范围更大"],
+  sharedId: ["another process has this client id", "另一个进程使用了相同的客户端 ID"],
+};
 
 /** How consumers get their messages. */
 export function consumeTypeText(consumeType: string | undefined): string {

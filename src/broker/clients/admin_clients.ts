@@ -34,10 +34,10 @@ import { withoutCredentials } from "../../remoting/signature.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { GroupMember } from "./clients.ts";
+import type { GroupMember, OnlineGroup } from "./clients.ts";
 
 /** A consumer group that is online. */
-export interface OnlineConsumers {
+export interface OnlineConsumers extends Partial<Pick<OnlineGroup, "wanted" | "idleMembers">> {
   readonly consumeType: string;
   readonly messageModel: string;
   readonly consumeFromWhere: string;
@@ -71,6 +71,8 @@ export function adminClientsHandlers(options: AdminClientsOptions): [number, Han
 
 const RELAY_TIMEOUT_MS = 10_000;
 const STATUS_TIMEOUT_MS = 5000;
+/** The members of a large group must fit into one response. */
+const MAX_SUBSCRIBES_LENGTH = 1000;
 
 function consumerConnections({ clients }: AdminClientsOptions, request: Request): Response {
   const { consumerGroup } = consumerGroupRequest.decode(request.fields);
@@ -85,7 +87,13 @@ function consumerConnections({ clients }: AdminClientsOptions, request: Request)
   const subscriptions = new Map(
     [...group.subscriptions].map(([topic, data]) => [topic, subscriptionDataToJson(data)]),
   );
-  const connections = members.map(connectionOf);
+  const idle = group.idleMembers?.();
+  const differing = group.wanted?.isMixed ? group.wanted : undefined;
+  const connections = members.map((member) => ({
+    ...connectionOf(member),
+    subscribes: differing?.of(member.connection.id)?.text.slice(0, MAX_SUBSCRIBES_LENGTH),
+    idle: idle?.get(member),
+  }));
   const body = encodeConsumerConnection({
     connections,
     consumeType,

@@ -12,7 +12,7 @@ import { eachSliced } from "../../base/loop/slices.ts";
 import { StepQueue } from "../../base/loop/steps.ts";
 import { atEndOfTurn } from "../../base/loop/turn.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { libraryOf } from "../../protocol/bodies/client_connections.ts";
+import { type IdleReason, libraryOf } from "../../protocol/bodies/client_connections.ts";
 import type {
   ConsumeFromWhere,
   ConsumerData,
@@ -24,6 +24,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
+import { isProxyId } from "../../requests/heartbeats.ts";
 import type { Subscription } from "../filter/subscription.ts";
 import type { GroupSubscriptions } from "./group_subscriptions.ts";
 import { QueueOwners } from "./queue_owners.ts";
@@ -84,6 +85,8 @@ export interface OnlineGroup {
   standbyOf(connectionId: number, topic: string): Standby | undefined;
   /** The members that stand by for another process with their client id. */
   duplicates(): readonly GroupMember[];
+  /** The members that get no messages if they pull. */
+  idleMembers(): ReadonlyMap<GroupMember, IdleReason>;
   /** See `GroupSubscriptions.latest`. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   subscription(topic: string): Subscription | undefined;
@@ -570,6 +573,18 @@ class ConsumerGroup implements OnlineGroup {
     const member = this.table.get(connectionId);
     const isShared = member !== undefined && this.#sharedIds.noteRead(member) && this.isGuarded;
     return isShared ? this.#sharedIds.standbyOf(connectionId, topic) : undefined;
+  }
+
+  idleMembers(): ReadonlyMap<GroupMember, IdleReason> {
+    const idle = new Map<GroupMember, IdleReason>();
+    const owners = new Set(this.queueOwners());
+    for (const member of this.members) {
+      const pops = this.consumeType === "CONSUME_POP" || member.connection.protocol !== undefined ||
+        isProxyId(member.clientId);
+      if (!pops && !owners.has(member)) idle.set(member, "narrower");
+    }
+    for (const member of this.duplicates()) idle.set(member, "sharedId");
+    return idle;
   }
 
   duplicates(): readonly GroupMember[] {

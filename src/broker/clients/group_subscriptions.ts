@@ -80,6 +80,16 @@ export class GroupSubscriptions {
     return this.of(connectionId)?.of(topic)[0] ?? (isAgreed ? this.latest.get(topic) : undefined);
   }
 
+  /** Whether the filters that the group has had since a message was stored disagree about it. */
+  wasDisputed(topic: string, properties: ReadonlyMap<string, string>, storedMs: number): boolean {
+    const { filters = [], former = [] } = this.#topics.get(topic) ?? {};
+    const since = [
+      ...filters,
+      ...former.filter(({ untilMs }) => untilMs >= storedMs).map(({ filter }) => filter),
+    ];
+    return new Set(since.map((filter) => filter.selects(properties))).size > 1;
+  }
+
   /** Two subscriptions as text, if connected members subscribe differently. */
   differing(): readonly [string, string] | undefined {
     const [one, other] = new Set(this.connectedSets.flatMap(({ text }) => text || []));

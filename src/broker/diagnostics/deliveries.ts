@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What has become of a message in one queue, for one group that has not finished it. */
 import type { HeadMessage } from "../../protocol/bodies/group_status.ts";
-import { isTagExpression } from "../../protocol/bodies/subscription_data.ts";
 import { isJmsGroup, jmsMemberIdOf } from "../../protocol/jms_groups.ts";
-import { Property } from "../../protocol/message/properties.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { mqttNameOf } from "../../protocol/mqtt_groups.ts";
 import { formatAddress } from "../../remoting/connection.ts";
-import type { Subscription } from "../filter/subscription.ts";
 import { attemptsAfter, dueMsOf, type Holder, type Lease, NO_TOKEN } from "../pop/cursors/lease.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import type { Position } from "./positions.ts";
@@ -73,13 +70,11 @@ function nameOf({ clients }: Diagnostics, group: string, { clientId, address, is
 }
 
 /** An expression that can't be parsed lets no message through, but that is no filtering. */
-export function isFilteredOut(subscription: Subscription, properties: ReadonlyMap<string, string>): boolean {
-  const { expressionType, tagsSet } = subscription;
-  try {
-    if (subscription.filter === undefined) return false;
-    if (isTagExpression(expressionType)) return !tagsSet.includes(properties.get(Property.TAGS) ?? "");
-    return subscription.filter.properties?.matches(properties) === false;
-  } catch {
-    return false;
-  }
+export function isFilteredOut(
+  { clients }: Diagnostics,
+  { group, topic }: { group: string; topic: string },
+  properties: ReadonlyMap<string, string>,
+): boolean {
+  const filters = clients.wanted.get(group)?.topic(topic)?.filters ?? [];
+  return filters.length > 0 && !filters.some((filter) => filter.selects(properties));
 }

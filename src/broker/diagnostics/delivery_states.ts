@@ -115,9 +115,12 @@ function outcomeInTopic(
   }
   // The members of a broadcasting group may filter differently.
   const subscription = broadcasts(groups.get(group)) ? undefined : clients.subscription(group, message.topic);
-  if (
-    !isLeased && !hasCopies && subscription !== undefined && isFilteredOut(subscription, message.propertyMap)
-  ) {
+  const wanted = clients.wanted.get(group);
+  const isUnwanted = isFilteredOut(diagnostics, { group, topic: message.topic }, message.propertyMap);
+  // After a change of filters, the broker can't tell which one a finished message has met.
+  const wasDisputed = delivery === undefined &&
+    wanted?.wasDisputed(message.topic, message.propertyMap, message.storedMs);
+  if (!isLeased && !hasCopies && subscription !== undefined && isUnwanted && !wasDisputed) {
     return { state: "filtered", filter: subscription.subString };
   }
   if (delivery !== undefined) {
@@ -128,7 +131,8 @@ function outcomeInTopic(
   if (hasExpired(diagnostics, message)) return { state: "passed", timeMs: message.expiresMs };
   const mayPrecedeGroup = message.storedMs < (pop.cursors.startMsOf(topic, group) ?? 0);
   const hasFoundCopies = message.messageId !== undefined && settings().messageIndex;
-  const isSure = (subscription !== undefined || lite !== undefined) && !mayPrecedeGroup && hasFoundCopies;
+  const isSure = (subscription !== undefined || lite !== undefined) && !mayPrecedeGroup && hasFoundCopies &&
+    !wasDisputed;
   return { state: isSure ? "acknowledged" : "passed" };
 }
 

@@ -178,9 +178,11 @@ class Survey {
     const { suspicion: _, physicalOffset: __, ...head } = this.#head;
     const record = await this.#read(head, head.offset);
     const properties = parseProperties(record?.properties ?? "");
-    const subscription = this.#diagnostics.clients.subscription(group, head.topic);
     // A message that the group does not want wakes no long poll, and stays the first until the poll ends.
-    if (record && subscription && head.state === "ready" && isFilteredOut(subscription, properties)) {
+    if (
+      record && head.state === "ready" &&
+      isFilteredOut(this.#diagnostics, { group, topic: head.topic }, properties)
+    ) {
       return { oldestUnacknowledgedMs };
     }
     const earlierAttempts = isRetryTopic(head.topic) ? record?.reconsumeTimes ?? 0 : 0;

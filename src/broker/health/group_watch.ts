@@ -212,6 +212,7 @@ export class GroupWatch {
         symptoms.push(...this.#backlogSymptoms(backlog, online !== undefined));
       }
       if (online !== undefined) symptoms.push(...this.#subscriptionSymptoms(online));
+      symptoms.push(...this.#skipSymptoms(group));
       symptoms.push(...this.#deadLetterSymptoms(group));
       yield;
     }
@@ -284,10 +285,22 @@ export class GroupWatch {
       const detail = differing.map((text) => text.slice(0, MAX_DETAIL_LENGTH)).join(" ≠ ");
       if (lasts) yield { kind: "subscriptionsDiffer", group, topic: "", count: 0, ageMs, detail };
     }
+    const duplicates = online.duplicates();
+    if (duplicates.length > 0) {
+      const detail = duplicates[0].clientId.slice(0, MAX_DETAIL_LENGTH);
+      yield { kind: "sharedClientId", group, topic: "", count: duplicates.length, ageMs: 0, detail };
+    }
     for (const topic of online.subscriptions.keys()) {
       if (this.#options.topics.has(topic) || isRetryTopic(topic) || isLightName(topic)) continue;
       const { ageMs, lasts } = this.#seen(`unknown ${topic}@${group}`);
       if (lasts) yield { kind: "unknownTopic", group, topic, count: 0, ageMs };
+    }
+  }
+
+  *#skipSymptoms(group: string): Generator<GroupSymptom> {
+    const { clients, clock } = this.#options;
+    for (const [topic, { count, firstStoredMs }] of clients.skipped.of(group) ?? []) {
+      yield { kind: "skipsWanted", group, topic, count, ageMs: Math.max(0, clock.nowMs() - firstStoredMs) };
     }
   }
 

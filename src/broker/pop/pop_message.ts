@@ -291,9 +291,7 @@ class Pop implements HeldPop {
     const isOrdered = order ||
       (orderByKey && this.#options.groups.find(consumerGroup)?.consumeMessageOrderly);
     const kindOfOrder = orderByKey ? "KEY" : "QUEUE";
-    const mixed = this.#member === undefined
-      ? MixedPop.of(this.#options.clients, consumerGroup, this.subscription!)
-      : undefined;
+    const mixed = MixedPop.of(this.#options.clients, consumerGroup, this.subscription!);
     return {
       topic,
       group: this.group,

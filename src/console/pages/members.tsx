@@ -4,7 +4,7 @@
 /** The consumers of a group, and what they report about themselves. */
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import type { Cluster } from "../../admin/cluster.ts";
-import type { GroupMemberFacts } from "../../admin/groups/group_facts.ts";
+import { type GroupMemberFacts, IDLE_TEXTS } from "../../admin/groups/group_facts.ts";
 import { consumerRunningInfo } from "../../requests/groups.ts";
 import { byQueue } from "../../admin/names.ts";
 import { libraryOf } from "../../protocol/bodies/client_connections.ts";
@@ -112,8 +112,8 @@ function differingSubscriptions({ t }: View, reports: Reports) {
   return variants.size > 1 && (
     <Notice level="bad">
       {t(
-        "Subscriptions differ within this group, so messages can be lost. Give all consumers the same topics and filters.",
-        "组内订阅关系不一致，可能丢失消息。请让所有消费者使用相同的主题和过滤条件。",
+        "Subscriptions differ within this group. Unless a deploy is under way, give all consumers the same topics and filters.",
+        "组内订阅关系不一致。若非正在发布，请让所有消费者使用相同的主题和过滤条件。",
       )}
       {[...variants].map(([text, members]) => (
         <small>{visible(`${text}: ${members.map(([id]) => id).join(", ")}`)}</small>
@@ -135,6 +135,10 @@ export function standInNote({ t }: View, { clientId }: { clientId: string }) {
   );
 }
 
+function idleNote({ t }: View, { idle }: GroupMemberFacts): string | undefined {
+  return idle && t(`Idle: ${IDLE_TEXTS[idle][0]}`, `空闲：${IDLE_TEXTS[idle][1]}`);
+}
+
 export function memberTable(view: View, { name, membership, lastMember }: GroupState, reports: Reports) {
   const { t, w, ago, observer } = view;
   const members = membership?.members ?? [];
@@ -145,7 +149,12 @@ export function memberTable(view: View, { name, membership, lastMember }: GroupS
     ],
     [w.address, ({ clientAddr }) => clientAddr, "spare"],
     [w.version, (member) => standInNote(view, member) ? UNKNOWN : libraryText(member), "spare"],
-    [w.status, (member) => standInNote(view, member) ?? statusOf(view, reports.get(member.clientId)), "wrap"],
+    [
+      w.status,
+      (member) =>
+        standInNote(view, member) ?? idleNote(view, member) ?? statusOf(view, reports.get(member.clientId)),
+      "wrap",
+    ],
   ];
   const empty = lastMember
     ? t(
@@ -162,7 +171,7 @@ export function memberTable(view: View, { name, membership, lastMember }: GroupS
       <Table
         columns={columns}
         rows={members.slice(0, PAGE_ROWS)}
-        keyOf={({ clientId }) => clientId}
+        keyOf={({ clientId, clientAddr, idle }) => idle === "sharedId" ? clientAddr : clientId}
         empty={visible(empty)}
       />
     </Section>

@@ -57,6 +57,10 @@ const SYMPTOM_KINDS = [
   /** The filter has matched none of many messages. */
   "filtersAll",
   "subscriptionsDiffer",
+  /** Members have skipped messages that others want. `ageMs` is that of the oldest. */
+  "skipsWanted",
+  /** `count` members stand by, because another has their client id. */
+  "sharedClientId",
   /** The group subscribes to a topic that this broker lacks. Other brokers may have it. */
   "unknownTopic",
   "deadLetters",
@@ -84,6 +88,8 @@ export const CONCERN_OF: Readonly<Record<SymptomKind, Concern>> = {
   deadLetters: "failures",
   filtersAll: "subscription",
   subscriptionsDiffer: "subscription",
+  sharedClientId: "subscription",
+  skipsWanted: "losses",
   unknownTopic: "subscription",
   stranded: "losses",
   nearExpiry: "losses",
@@ -144,7 +150,7 @@ export interface GroupSymptom {
   readonly ageMs: number;
   /** For `failing`: all deliveries that have ended within `ageMs`. */
   readonly totalCount?: number | undefined;
-  /** The filter, the subscriptions that differ, or the quota. */
+  /** The filter, the subscriptions that differ, the client id, or the quota. */
   readonly detail?: string | undefined;
   /** The retention of the topic whose backlog is about to expire. */
   readonly retentionMs?: number | undefined;

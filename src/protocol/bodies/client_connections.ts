@@ -6,6 +6,10 @@ import { type Library, libraryFromJson } from "./connected_clients.ts";
 import { asArray, asInteger, asObject, asText, type JsonObject } from "./json_fields.ts";
 import { type SubscriptionData, subscriptionDataFromJson } from "./subscription_data.ts";
 
+/** Why a member that pulls gets no messages: another subscribes to more, or has its client id. */
+const IDLE_REASONS = ["narrower", "sharedId"] as const;
+export type IdleReason = typeof IDLE_REASONS[number];
+
 /** One client of a group. [RMQ Connection] */
 export interface ClientConnection {
   readonly clientId: string;
@@ -16,6 +20,10 @@ export interface ClientConnection {
   readonly version: number;
   /** From rmq, where `language` and `version` are stand-ins. */
   readonly library?: Library | undefined;
+  /** From rmq: a consumer's own subscriptions, if the members of its group differ. */
+  readonly subscribes?: string | undefined;
+  /** From rmq. */
+  readonly idle?: IdleReason | undefined;
 }
 
 /** A consumer group that is online. [RMQ ConsumerConnection] */
@@ -62,8 +70,18 @@ export function encodeProducerTable(
   return encodeJson({ data });
 }
 
-function connectionToJson({ clientAddr, clientId, language, version, library }: ClientConnection) {
-  return { clientAddr, clientId, language, version, ...library && { rmqLibrary: library } };
+function connectionToJson(
+  { clientAddr, clientId, language, version, library, subscribes, idle }: ClientConnection,
+) {
+  return {
+    clientAddr,
+    clientId,
+    language,
+    version,
+    ...library && { rmqLibrary: library },
+    ...subscribes && { rmqSubscribes: subscribes },
+    ...idle && { rmqIdle: idle },
+  };
 }
 
 function producerToJson(producer: ProducerInfo): Record<string, unknown> {
@@ -113,12 +131,16 @@ export function decodeProducerTable(body: Uint8Array | null): Map<string, Produc
 
 function connectionFromJson(value: Json): ClientConnection {
   const object = asObject(value);
+  const subscribes = asText(object.rmqSubscribes);
+  const idle = IDLE_REASONS.find((reason) => reason === object.rmqIdle);
   return {
     clientId: asText(object.clientId, ""),
     clientAddr: asText(object.clientAddr, ""),
     language: asText(object.language, ""),
     version: asInteger(object.version, 0),
     ...libraryIn(object),
+    ...subscribes && { subscribes },
+    ...idle && { idle },
   };
 }
 

@@ -96,7 +96,7 @@ async function breakGroups(shop: Shop): Promise<void> {
   const hanging = Promise.withResolvers<void>();
   production.defer(hanging.resolve);
   await consume("shop-hanging", { "shop-orders": "*" }, { onMessages: () => hanging.promise });
-  for (const tag of ["paid", "sent"]) await consume("shop-divided", { "shop-orders": tag });
+  for (const tag of ["paid", "paid || sent"]) await consume("shop-divided", { "shop-orders": tag });
   await consume("shop-mistyped", { "shop-orders": "*", "shop-refnuds": "*" });
   await shop.kill("shop-failing", "shop-orders", BACKLOG["broker-a"] + BACKLOG["broker-b"]);
   const proxied = await shop.joinProxy("shop-proxied", "shop-orders");

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { printable } from "../../../base/text/printable.ts";
 import { inParallel } from "../../../base/loop/in_parallel.ts";
 import { libraryOf } from "../../../protocol/bodies/client_connections.ts";
 import type { OnlineGroup } from "../../../protocol/bodies/client_connections.ts";
@@ -7,7 +8,13 @@ import { broadcasts, deliveryOf } from "../../../protocol/broadcast.ts";
 import { isRetryTopic } from "../../../protocol/message/retry_topic.ts";
 import { type Broker, brokerNames, brokersOf } from "../../../admin/cluster.ts";
 import { adminCommand, brokerOptions, groupOperand } from "../command.ts";
-import { consumeTypeText, groupFacts, membershipOf, oneGroup } from "../../../admin/groups/group_facts.ts";
+import {
+  consumeTypeText,
+  groupFacts,
+  IDLE_TEXTS,
+  membershipOf,
+  oneGroup,
+} from "../../../admin/groups/group_facts.ts";
 import { groupStatus, poppingGroups, sortedMembers } from "../../../admin/groups/group_status.ts";
 import { showMembers, showStatus, STATUS_JSON, statusJson } from "./status_text.ts";
 import { isProxyId } from "../../../requests/heartbeats.ts";
@@ -193,7 +200,8 @@ const members = adminCommand({
   options: brokerOptions,
   examples: [["group members billing", "List clients with their address, language and version"]],
   json: `{"group", "consumeType", "messageModel", "consumeFromWhere",
- "members": [{"clientId", "isProxy", "address", "language", "version", "brokers": [names]}],
+ "members": [{"clientId", "isProxy", "address", "language", "version", "brokers": [names],
+  "subscribes": text if members differ, "idle": "narrower"|"sharedId"|null}],
  "subscriptions": [{"topic", "expressionType", "expression"}], "failures"}`,
   async run({ cluster, given, operands, out }) {
     const [group] = operands;
@@ -203,6 +211,7 @@ const members = adminCommand({
       group,
     );
     const configs = await oneGroup(cluster.asking(), group, given).then((facts) => facts.configs, () => []);
+    const idleOf = ({ idle }: typeof members[number]) => popping.has(group) ? undefined : idle;
     const subscriptions = [...online?.subscriptions.values() ?? []]
       .map(({ topic, expressionType, subString }) => ({ topic, expressionType, expression: subString }))
       .sort((a, b) => byName(a.topic, b.topic));
@@ -218,6 +227,8 @@ const members = adminCommand({
           address: member.clientAddr,
           ...libraryOf(member),
           brokers: member.brokers,
+          subscribes: member.subscribes ?? null,
+          idle: idleOf(member) ?? null,
         })),
         subscriptions,
         failures: cluster.failures,
@@ -252,7 +263,21 @@ const members = adminCommand({
       }),
     });
     await noteProxies(out, members);
+    for (const member of members) {
+      const idle = idleOf(member);
+      if (idle) {
+        await out.line(
+          `${printable(member.clientId)} at ${member.clientAddr} is idle: ${IDLE_TEXTS[idle][0]}.`,
+        );
+      }
+    }
     await out.line();
+    if (members.some(({ subscribes }) => subscribes !== undefined)) {
+      return await out.table({
+        columns: [{ head: "CLIENT", isFlexible: true }, { head: "SUBSCRIBES", isFlexible: true }],
+        rows: members.map(({ clientId, subscribes }) => [clientId, subscribes ?? "-"]),
+      });
+    }
     await out.table({
       columns: [{ head: "TOPIC", isFlexible: true }, { head: "TYPE" }, {
         head: "EXPRESSION",
