@@ -162,6 +162,8 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     retentions,
     nameServers,
     route,
+    absentSets: registering.absentSets,
+    setsOf: (topic) => catalogCopy?.tables.topicRow(topic)?.sets.map(({ set }) => set),
   }, targets.pop);
   const lite = new LiteTopics({
     clock,

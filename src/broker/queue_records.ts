@@ -4,6 +4,7 @@ import { parseProperties, Property } from "../protocol/message/properties.ts";
 import { type MessageRecord, readLong } from "../protocol/message/record.ts";
 import { decodeRecords, mapRecords, requireRecord } from "../protocol/message/records.ts";
 import { isLightName } from "../protocol/topic_name.ts";
+import type { MessageStore } from "../store/message_store.ts";
 import type { ReadableQueues } from "../store/types.ts";
 
 /**
@@ -37,6 +38,19 @@ export async function messageAt(
 ): Promise<MessageRecord | undefined> {
   const { records } = await store.getMessages(topic, queueId, offset, { maxCount: 1 });
   return decodeRecords(records).find((record) => queueOffsetIn(topic, record) === offset);
+}
+
+/** The offset of the first message that was stored at or after a time. */
+export function firstSince(
+  log: Pick<MessageStore, "minOffset" | "offsetByTime" | "tiers">,
+  topic: string,
+  queueId: number,
+  timeMs: number,
+): number {
+  if (timeMs <= 0) return log.minOffset(topic, queueId);
+  const offset = log.tiers?.earlyOffsetByTime(topic, queueId, timeMs) ??
+    log.offsetByTime(topic, queueId, timeMs, "LOWER");
+  return Math.max(0, offset);
 }
 
 function storedQueueOffset(bytes: Buffer, at: number): number {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Decides where a group starts that asks for the newest messages. Its first pop of a topic fixes a time, which
- * the journal keeps: that of the pop, or an earlier one from the group's settings. Every queue starts at that time, also one that is added later. A broker without the time
- * first asks the topic's other masters, and adopts the earliest.
+ * the journal keeps: that of the pop, or an earlier one from the group's settings. Every queue starts at that time,
+ * also one that is added later. A broker without the time first asks the topic's other masters, and adopts the
+ * earliest. If one can't tell, the group may have started there long ago, and so gets all messages here.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
@@ -12,6 +13,7 @@ import type { MessageStore } from "../../store/message_store.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
+import { firstSince } from "../queue_records.ts";
 import type { Cursors } from "./cursors/cursors.ts";
 
 const logger = getLogger(["rmq", "pop"]);
@@ -29,6 +31,8 @@ export interface OtherStarts {
   readonly timesMs: readonly number[];
   /** Why some were not asked, or did not respond. */
   readonly failure?: unknown;
+  /** Those that may know the group, and would not tell its time if they were asked again. */
+  readonly unsure?: readonly string[];
 }
 
 export interface GroupStartsOptions {
@@ -57,6 +61,8 @@ interface Inquiry {
   /** Where each queue would have started at that time. */
   readonly offsets: readonly number[];
   earliestMs: number;
+  /** Whether the group's settings name the time, which is then the same on every broker. */
+  readonly isStated: boolean;
   /** Pending during the first attempt. */
   first: Promise<void> | undefined;
 }
@@ -103,6 +109,7 @@ export class GroupStarts {
       giveUpMs: clock.monotonicMs() + MAX_WAIT_MS,
       offsets: Array.from({ length: readQueueNums }, (_, queueId) => offsetOf(queueId)),
       earliestMs: timeMs,
+      isStated: !isFromNow,
       first: undefined,
     };
     const answers = askOthers(topic, group);
@@ -120,7 +127,7 @@ export class GroupStarts {
     this.#inquiries.clear();
   }
 
-  #onAnswers(inquiry: Inquiry, { timesMs, failure }: OtherStarts): void {
+  #onAnswers(inquiry: Inquiry, { timesMs, failure, unsure = [] }: OtherStarts): void {
     const { clock, cursors, askOthers, onStarted } = this.#options;
     const { config: { topicName: topic }, group } = inquiry;
     const key = `${topic}@${group}`;
@@ -136,26 +143,29 @@ export class GroupStarts {
       });
       return;
     }
-    if (failure !== undefined) {
-      logger.warn("{group} starts in {topic} without knowing what all other brokers know of it: {failure}", {
+    const isUnknown = !inquiry.isStated && (failure !== undefined || unsure.length > 0);
+    if (isUnknown) {
+      const cause = failure ?? `no start time from ${unsure.join(", ")}`;
+      logger.warn("{group} starts at the first message of {topic}, as it may not be new: {cause}", {
         group,
         topic,
-        failure,
+        cause,
       });
     }
     this.#inquiries.delete(key);
     try {
-      this.#decide(inquiry);
+      this.#decide(inquiry, isUnknown);
       onStarted(topic, group);
     } catch (error) {
       logger.error("{group} can't start in {topic}, will retry: {error}", { group, topic, error });
     }
   }
 
-  #decide({ config, group, timeMs, earliestMs, offsets }: Inquiry): void {
+  #decide({ config, group, timeMs, earliestMs, offsets }: Inquiry, isUnknown = false): void {
     const { topicName: topic } = config;
     this.#options.cursors.setStart(topic, group, earliestMs);
     this.#openQueues(config, group, (queueId) => {
+      if (isUnknown) return this.#options.log.minOffset(topic, queueId);
       if (earliestMs === timeMs) return offsets[queueId];
       return Math.min(offsets[queueId], this.#offsetAt(topic, queueId, earliestMs));
     });
@@ -190,17 +200,4 @@ export class GroupStarts {
     if (settings().popStartsInMemory && minOffset <= 0 && log.isHot(topic, queueId, 0)) return 0;
     return Math.max(minOffset, log.maxOffset(topic, queueId) - 1);
   }
-}
-
-/** The offset of the first message that was stored at or after a time. */
-export function firstSince(
-  log: GroupStartsOptions["log"],
-  topic: string,
-  queueId: number,
-  timeMs: number,
-): number {
-  if (timeMs <= LONG_AGO) return log.minOffset(topic, queueId);
-  const offset = log.tiers?.earlyOffsetByTime(topic, queueId, timeMs) ??
-    log.offsetByTime(topic, queueId, timeMs, "LOWER");
-  return Math.max(0, offset);
 }

@@ -6,7 +6,12 @@ import type { Clients } from "../clients/clients.ts";
 import type { BrokerContext } from "../context.ts";
 import type { NameServers } from "../registration/open.ts";
 import { PopConsumption, type PopConsumptionOptions } from "./consumption.ts";
-import { askOtherDefinitions, askOtherStarts, askOtherTrials } from "./other_masters.ts";
+import {
+  askOtherDefinitions,
+  askOtherStarts,
+  askOtherTrials,
+  type OtherMastersOptions,
+} from "./other_masters.ts";
 import { remoteMessages } from "./apache/remote_messages.ts";
 
 type Needed =
@@ -24,13 +29,15 @@ export function openPop(
   parts: Pick<PopConsumptionOptions, Needed> & Pick<NameServers, "route" | "nameServers"> & {
     store: MessageStore;
     clients: Clients;
-  },
+  } & Pick<OtherMastersOptions, "absentSets" | "setsOf">,
   target: AppendTarget,
 ): PopConsumption {
   const others = {
     client: context.client,
     delegatingClient: context.delegatingClient,
     route: parts.route,
+    absentSets: parts.absentSets,
+    setsOf: parts.setsOf,
     brokerName: context.settings().brokerName,
   };
   const isAlone = () => parts.nameServers().length === 0;

@@ -20,20 +20,41 @@ export interface OtherMastersOptions {
   readonly delegatingClient: LentRequests;
   readonly route: (topic: string) => Promise<TopicRouteData | undefined>;
   readonly brokerName: string;
+  /** The sets that are down, and so in no route. */
+  readonly absentSets: () => Promise<readonly string[]>;
+  /** The sets that have a topic, if a catalog knows them. */
+  readonly setsOf: (topic: string) => readonly string[] | undefined;
 }
 
-/** Apache and older versions respond without a time. */
 export async function askOtherStarts(
   options: OtherMastersOptions,
   topic: string,
   group: string,
 ): Promise<OtherStarts> {
   const timesMs: number[] = [];
-  const failure = await askEach(options, topic, async (address) => {
-    const { startTime } = await askPopState(options, address, { topic, group });
+  const unsure: string[] = [];
+  const ask = async (address: string) => {
+    const { code, startTime, popOffset } = await askPopState(options, address, { topic, group });
+    // Apache and older versions tell only whether the group has an offset.
+    const isNewThere = startTime !== undefined || popOffset !== undefined ||
+      code === ResponseCode.QUERY_NOT_FOUND;
     if (startTime !== undefined && startTime >= 0) timesMs.push(startTime);
-  });
-  return { timesMs, failure };
+    else if (!isNewThere) unsure.push(address);
+  };
+  const [failure, absent] = await Promise.all([
+    askEach(options, topic, ask, (name) => unsure.push(name)),
+    absentSetsOf(options, topic).catch(() => ["the name servers"]),
+  ]);
+  return { timesMs, failure, unsure: [...unsure, ...absent] };
+}
+
+async function absentSetsOf(
+  { absentSets, setsOf, brokerName }: OtherMastersOptions,
+  topic: string,
+): Promise<string[]> {
+  return (await absentSets()).filter((name) =>
+    name !== brokerName && (setsOf(topic)?.includes(name) ?? true)
+  );
 }
 
 /** Whether a master of any of these topics has given the client a suspect, or is about to. */
@@ -69,7 +90,7 @@ async function askPopState(
     { code: RequestCode.QUERY_CONSUMER_OFFSET, fields },
     TIMEOUT_MS,
   );
-  return popStateResponse.decode(response.fields);
+  return { code: response.code, ...popStateResponse.decode(response.fields) };
 }
 
 /** A master that lacks the group creates it with defaults, if it allows that. */
@@ -92,6 +113,7 @@ async function askEach(
   { route, brokerName }: OtherMastersOptions,
   topic: string,
   ask: (address: string) => Promise<void>,
+  onMasterless?: (brokerName: string) => void,
 ): Promise<unknown> {
   let failure: unknown;
   const onFailure = (error: unknown): undefined => {
@@ -99,6 +121,7 @@ async function askEach(
   };
   const routed = await route(topic).catch(onFailure);
   const others = routed?.brokerDatas.filter((data) => data.brokerName !== brokerName) ?? [];
+  for (const data of others) if (!data.brokerAddrs.has(MASTER_ID)) onMasterless?.(data.brokerName);
   const addresses = others.flatMap(({ brokerAddrs }) => brokerAddrs.get(MASTER_ID) ?? []);
   await Promise.all(addresses.map((address) => ask(address).catch(onFailure)));
   return failure;

@@ -65,6 +65,15 @@ export function openRegistration(
     // The ports open before the first name server is connected.
     clusterInfo: () => started.promise.then(() => registration.clusterInfo()),
     absentBrokers: () => registration.absentBrokers(),
+    /** The sets of this cluster whose members have all left. Rejects if no name server responds. */
+    async absentSets(): Promise<string[]> {
+      const absent = (await registration.absentBrokers()).filter(({ cluster }) =>
+        cluster === settings().clusterName
+      );
+      if (absent.length === 0) return [];
+      const { brokerAddrTable } = await registration.clusterInfo();
+      return [...new Set(absent.map(({ name }) => name))].filter((name) => !brokerAddrTable.has(name));
+    },
     published: () => registration.published(),
     onPermissionChanged() {
       topics.touch();

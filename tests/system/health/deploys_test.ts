@@ -57,7 +57,7 @@ test(
       const visitor = await visitConsole(site);
       await eventually(async () => /Idle: another member/.test((await visitor.get("/groups/billing")).html));
       const found = await site.rmq.ok("message", "get", id, "--topic", "orders");
-      assert.doesNotMatch(found, /acknowledged/);
+      assert.match(found, /billing +passed:/);
     }),
 );
 

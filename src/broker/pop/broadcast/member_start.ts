@@ -16,7 +16,8 @@ import { isCompacted } from "../../topics/compaction.ts";
 import type { GroupQueue } from "../cursors/cursor.ts";
 import type { Leased } from "../cursors/lease.ts";
 import type { Cursors } from "../cursors/cursors.ts";
-import { firstSince, type GroupStartsOptions } from "../group_starts.ts";
+import { firstSince } from "../../queue_records.ts";
+import type { GroupStartsOptions } from "../group_starts.ts";
 import type { BroadcastMember, Members } from "./members.ts";
 
 /** Covers the way of the pop to the broker. */

@@ -96,11 +96,18 @@ test("a pop without a poll time is served after a slow answer", async () => {
   await parts.close();
 });
 
-test("if a master never responds, the group starts at its first pop here", async () => {
+test("if a set that may know the group is down, the group starts at the first message at once", async () => {
+  await using parts = await broker();
+  await sendTo(parts, 0, ["a", "b"]);
+  parts.otherStarts = async () => ({ timesMs: [], unsure: ["broker-b"] });
+  assert.deepEqual(bodiesOf(await parts.popNow(NEWEST)), ["a", "b"]);
+});
+
+test("if a master never responds, the group starts at the first message", async () => {
   const parts = await broker();
+  await sendTo(parts, 0, ["a", "b"]);
   parts.otherStarts = () => Promise.resolve({ timesMs: [], failure: new Error("no response") });
   assert.deepEqual(await parts.popNow(NEWEST), []);
-  await sendTo(parts, 0, ["a", "b"]);
   await parts.pass(32 * SECOND);
   assert.deepEqual(bodiesOf(await parts.popNow(NEWEST)), ["a", "b"]);
   await parts.close();
@@ -151,7 +158,7 @@ test("a master that does not respond is asked each second for 30 seconds, and th
       await turns(1);
     }
   });
-  assert.deepEqual(lines, ["G starts in T without knowing what all other brokers know of it: no response"]);
+  assert.deepEqual(lines, ["G starts at the first message of T, as it may not be new: no response"]);
 });
 
 test("pops share one question, and a pause abandons it and its repetition", async () => {

@@ -46,7 +46,13 @@ async function opened(nameServers: string[]) {
   });
   const pop = openPop(
     context as never,
-    { ...parts, deletedTopics: { ends: new Map() }, route, nameServers: () => nameServers } as never,
+    {
+      ...parts,
+      deletedTopics: { ends: new Map() },
+      route,
+      absentSets: async () => [],
+      nameServers: () => nameServers,
+    } as never,
     { store: parts.store, durability: parts.durability } as never,
   );
   parts.createTopic("T");

@@ -16,6 +16,8 @@ function masters(answers: Record<string, Fields | Error>) {
   const sets: Record<string, string[]> = { T: ["own", "a", "b", "c"], U: ["a", "d"] };
   const options = {
     brokerName: "own",
+    absentSets: async () => [],
+    setsOf: () => undefined,
     route: async (topic: string) => {
       if (topic === "unreachable") throw new Error("no name server");
       const brokerDatas = sets[topic]?.map((name) => ({
@@ -37,7 +39,11 @@ function masters(answers: Record<string, Fields | Error>) {
 
 test("the other masters are asked for a group's start without creating an offset", async () => {
   const { options, asked } = masters({ a: { startTime: "0" }, b: { startTime: "-1" } });
-  assert.deepEqual(await askOtherStarts(options, "T", "G"), { timesMs: [0], failure: undefined });
+  assert.deepEqual(await askOtherStarts(options, "T", "G"), {
+    timesMs: [0],
+    failure: undefined,
+    unsure: ["c"],
+  });
   const fields = {
     consumerGroup: "G",
     topic: "T",
@@ -51,9 +57,21 @@ test("the other masters are asked for a group's start without creating an offset
 test("a master or name server that fails is reported beside the answers, and an unknown topic has none", async () => {
   const failure = new Error("timeout");
   const { options } = masters({ a: failure, b: { startTime: "7" } });
-  assert.deepEqual(await askOtherStarts(options, "T", "G"), { timesMs: [7], failure });
+  assert.deepEqual(await askOtherStarts(options, "T", "G"), { timesMs: [7], failure, unsure: ["c"] });
   assert.match(String((await askOtherStarts(options, "unreachable", "G")).failure), /no name server/);
-  assert.deepEqual(await askOtherStarts(options, "unknown", "G"), { timesMs: [], failure: undefined });
+  assert.deepEqual(await askOtherStarts(options, "unknown", "G"), {
+    timesMs: [],
+    failure: undefined,
+    unsure: [],
+  });
+});
+
+test("a set may know the group if it is down, or has an offset without a time", async () => {
+  const { options } = masters({ a: { offset: "5" }, d: { offset: "-1", popOffset: "-1" } });
+  const withAbsent = { ...options, absentSets: async () => ["e", "f"] };
+  assert.deepEqual((await askOtherStarts(withAbsent, "U", "G")).unsure, ["a", "e", "f"]);
+  const withCatalog = { ...withAbsent, setsOf: () => ["a", "d", "f"] };
+  assert.deepEqual((await askOtherStarts(withCatalog, "U", "G")).unsure, ["a", "f"]);
 });
 
 test("each master of a client's topics is asked once for a trial, and one that fails has none", async () => {
