@@ -58,20 +58,25 @@ export class GrpcEndpoints {
     this.#endpoints = new Refreshed(broker.clock, strictPolicy(ADDRESS_FRESH_MS));
   }
 
-  /** Sorted by name: clients choose the broker of a message group by its position in the route. */
-  async mastersOf(topic: string): Promise<Master[]> {
+  /**
+   * Sorted by name: clients choose the broker of a message group by its position in the route.
+   * @param relays lists a master without a gRPC port at the endpoint of another, which forwards its receives
+   */
+  async mastersOf(topic: string, { relays = false } = {}): Promise<Master[]> {
     const masters = await Promise.all(
       (await this.#routeOrFirst(topic)).map(async ({ address, ...queues }) => {
         const { local } = this.#broker;
         const endpoint = local === undefined || address === local.address()
           ? this.#own
           : (await this.#endpoints.read(address, () => this.#lookUp(address)))?.endpoint;
-        return endpoint === undefined ? [] : [{ ...queues, endpoint }];
+        return { ...queues, endpoint };
       }),
     );
-    const served = masters.flat();
+    const served = masters.flatMap(({ endpoint, ...queues }) => endpoint ? [{ ...queues, endpoint }] : []);
     if (served.length === 0) throw refused(`no master of ${topic} serves gRPC (grpcServerPort)`);
-    return served;
+    if (!relays) return served;
+    const relay = served.find(({ brokerName }) => this.ownMaster(brokerName)) ?? served[0];
+    return masters.map((master) => ({ ...master, endpoint: master.endpoint ?? relay.endpoint }));
   }
 
   /** From this broker, or else from the first master to respond. Undefined if none does. */
@@ -173,7 +178,7 @@ export class GrpcEndpoints {
     }
     endpoint ??= await this.#onSamePort(parseAddress(address).host);
     if (endpoint === undefined && (before === undefined || before.endpoint !== undefined)) {
-      logger.warn("gRPC clients neither send to nor receive from the broker at {address}: {reason}", {
+      logger.warn("gRPC clients send nothing to the broker at {address}: {reason}", {
         address,
         reason,
       });

@@ -15,7 +15,7 @@ import type { Queues } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
 import { Code } from "../generated/definition_pb.ts";
 import { ReceiveMessageRequestSchema } from "../generated/service_pb.ts";
-import { popFromAnyMaster } from "./any_master.ts";
+import { popFromAnyMaster, popLiteFromAnyMaster } from "./any_master.ts";
 import { digestFor } from "./body_digest.ts";
 import { CallConnection, perform } from "./broker_call.ts";
 import { authorize, clientIdOf, clientKeyOf, consumerNeeds, reauthorize } from "./caller.ts";
@@ -120,8 +120,12 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
     isLite,
   };
   if (renews) renewals.onAttempt(query);
+  // A push consumer's assignment may name a master without a gRPC port.
+  const assigned = renews && broker.local && request.brokerName
+    ? broker.queuesOf(topic, request.brokerName)
+    : undefined;
   // A lite simple consumer always names the first broker, so a proxy must choose for it.
-  const queues = broker.queuesFor(topic, isLite && !renews ? "" : request.brokerName);
+  const queues = assigned ?? broker.queuesFor(topic, isLite && !renews ? "" : request.brokerName);
   const maxMsgNum = Math.min(request.batchSize, MAX_BATCH_SIZE);
   const pollTime = pollingMsOf(request.pollingMs, call.timeoutMs, settings);
   if (isLite) {
@@ -135,8 +139,10 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
       attemptId,
       renewed: renews,
       maxAttempts,
+      bornTime: 0,
     };
-    return queues.popLite({ ...pop, bornTime: 0 }, new Receive(context, query, queues));
+    if (renews) return queues.popLite(pop, new Receive(context, query, queues));
+    return popLiteFromAnyMaster(broker, queues, pop, (source) => new Receive(context, query, source));
   }
   const sessions = context.sessions.allOf(call);
   for (const one of sessions) one.onReceive(group, subscription);

@@ -67,7 +67,7 @@ export async function queryAssignment(
   // A FIFO consumer works through each assignment serially, so it gets one per queue.
   const config = broker.groups.get(group);
   const isFifo = config?.consumeMessageOrderly && !receivesLite(config, topic.name);
-  const assignments = (await cluster.mastersOf(topic.name))
+  const assignments = (await cluster.mastersOf(topic.name, { relays: true }))
     .filter((queues) => readableQueueCount(queues) > 0)
     .flatMap((master) =>
       (isFifo ? queueIds(master.readQueueNums) : [ALL_QUEUES]).map((id) => queueOf(topic, master, id, asked))

@@ -3,11 +3,13 @@ import assert from "node:assert/strict";
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import {
   AddressScheme,
+  LiteSubscriptionAction,
   MessageType,
   TransactionResolution,
 } from "../../../src/grpc/generated/definition_pb.ts";
+import { PopRequests } from "../../harness/pop_requests.ts";
 import { bodyOf } from "./client.ts";
-import { createGroup, createTopic, grpcTest, startWorld } from "./world.ts";
+import { createGroup, createLiteGroup, createTopic, grpcTest, LITE_TOPICS, startWorld } from "./world.ts";
 
 const topic = { name: "t" };
 
@@ -43,7 +45,11 @@ grpcTest("routes name each master's own gRPC address, and a recall finds its bro
   await createGroup(b.admin, "fifo", { consumeMessageOrderly: true });
   for (const [name, ids] of Object.entries({ plain: [-1], fifo: [0, 1] })) {
     const { assignments } = await b.client.call("queryAssignment", { topic, group: { name } });
-    assert.deepEqual(assignments.map((one: unknown) => describe(one.messageQueue)), expected(...ids));
+    const relayed = ids.map((id) => `broker-d ${id} IPv4 ${b.cluster.broker.grpcAddress}`);
+    assert.deepEqual(assignments.map((one: unknown) => describe(one.messageQueue)), [
+      ...expected(...ids),
+      ...relayed,
+    ]);
   }
 
   // Only broker-b allows recalls.
@@ -57,6 +63,54 @@ grpcTest("routes name each master's own gRPC address, and a recall finds its bro
     await a.client.code("recallMessage", { topic: { name: "other" }, recallHandle }),
     "BAD_REQUEST",
   );
+});
+
+grpcTest("a push consumer gets the messages of a master without a gRPC port", [], async (a) => {
+  const b = await startWorld(
+    a.defer,
+    `namesrvAddr=${a.cluster.nameServer.address}`,
+    "brokerName=broker-b",
+    "grpcServerPort=-1",
+  );
+  for (const { admin } of [a, b]) await createTopic(admin, "t");
+  const producer = new PopRequests(b.cluster.broker.address, "broker-b");
+  a.defer(() => producer.close());
+  await producer.send("t", ["far"]);
+  await a.client.send("t", "near");
+  const { assignments } = await a.client.call("queryAssignment", { topic, group: { name: "g" } });
+  const bodies: string[] = [];
+  for (const { messageQueue } of assignments) {
+    const [message] = await a.client.next("t", "g", { messageQueue, autoRenew: true });
+    assert.equal(await a.client.ack("g", message), "OK");
+    bodies.push(bodyOf(message));
+  }
+  assert.deepEqual(bodies, ["near", "far"]);
+});
+
+grpcTest("a simple lite consumer gets the backlog of another master", LITE_TOPICS, async (a) => {
+  const b = await startWorld(
+    a.defer,
+    `namesrvAddr=${a.cluster.nameServer.address}`,
+    "brokerName=broker-b",
+    ...LITE_TOPICS,
+  );
+  for (const { admin } of [a, b]) {
+    await createTopic(admin, "t", "LITE");
+    await createLiteGroup(admin, "g", "t");
+  }
+  const subscription = {
+    action: LiteSubscriptionAction.PARTIAL_ADD,
+    topic,
+    group: { name: "g" },
+    liteTopicSet: ["child"],
+  };
+  assert.equal(await a.client.code("syncLiteSubscription", subscription), "OK");
+  for (const body of ["1", "2"]) await b.client.send("t", body, { liteTopic: "child" });
+  for (const body of ["1", "2"]) {
+    const [message] = await a.client.next("t", "g", { batchSize: 1 });
+    assert.equal(bodyOf(message), body);
+    assert.equal(await a.client.ack("g", message), "OK");
+  }
 });
 
 grpcTest("a commit finds its broker through another master or a slave", [], async (a) => {
