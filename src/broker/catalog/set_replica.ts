@@ -13,7 +13,7 @@ import { Replica, STATE_FILE } from "../../catalog/replica.ts";
 import { type Ask, isUnsupported, sealedAsk } from "../../catalog/sealed.ts";
 import type { QuotaTable } from "../../protocol/bodies/quotas.ts";
 import type { MasterApi } from "../../requests/master_api.ts";
-import { JUST_RESTORED_FILE, RESTORED_FILE } from "../../store/backup/history.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import type { BrokerContext } from "../context.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { CopyStep } from "../state/copy_step.ts";
@@ -129,7 +129,7 @@ export class SetReplica {
   #noticeRestore(): void {
     const { files, settings } = this.#context;
     const { storeDirectory, brokerName, catalogSet } = settings();
-    const path = join(storeDirectory, "rmq", RESTORED_FILE);
+    const path = ownPath(storeDirectory, OwnFiles.restored);
     const restoredAt = files.stat(path) && Buffer.from(files.read(path)).toString();
     const { state } = this.replica;
     if (restoredAt === undefined || restoredAt === state.restoredAt) return;
@@ -184,7 +184,7 @@ export function noteStartSinceRestore({ files, settings }: BrokerContext): void 
 }
 
 function justRestoredPath(storeDirectory: string): string {
-  return join(storeDirectory, "rmq", JUST_RESTORED_FILE);
+  return ownPath(storeDirectory, OwnFiles.justRestored);
 }
 
 /** Undefined for a member that does not know the request. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { join } from "node:path";
 import { hasDeployGuard } from "../../protocol/deploy_guard.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { JsonFile } from "../state/json_file.ts";
 import { ConsumerFilters } from "../filter/consumer_filters.ts";
@@ -18,7 +18,7 @@ export function openClients(
 ): { clients: Clients; locks: QueueLocks; filters: ConsumerFilters } {
   const { files, clock, settings, onStop } = context;
   const clients = new Clients({ clock, settings, hasGuard: (group) => hasDeployGuard(groups?.get(group)) });
-  const locksPath = join(settings().storeDirectory, "rmq", "queue_locks.json");
+  const locksPath = ownPath(settings().storeDirectory, OwnFiles.queueLocks);
   const locks = new QueueLocks({ clock, file: new JsonFile(files, clock, locksPath) });
   onStop(() => locks.keep());
   const filters = ConsumerFilters.open({

@@ -9,8 +9,8 @@
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
-import { asArray, asInteger, asTextList } from "../../protocol/bodies/json_fields.ts";
 import type { MessageQueue } from "../../protocol/bodies/message_queue.ts";
+import { decoderOf, OwnFiles } from "../../store/files/own_files.ts";
 import type { JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -129,16 +129,15 @@ export class QueueLocks {
   /** Restores saved locks. A failure only lets clients acquire them sooner. */
   #load(): void {
     try {
-      this.#file?.load(({ keptAtMs, locks }) => {
-        this.#isInFile = true;
-        const passedMs = Math.max(0, this.#clock.nowMs() - asInteger(keptAtMs, 0));
-        const nowMs = this.#clock.monotonicMs();
-        for (const lock of asArray(locks)) {
-          const [group, key, clientId, ms] = asTextList(lock);
-          const leftMs = Number(ms) - passedMs;
-          if (leftMs > 0) this.#put(group, key, { clientId, refreshedMs: nowMs + leftMs - LOCK_TTL_MS });
-        }
-      });
+      const stored = this.#file?.load(decoderOf(OwnFiles.queueLocks));
+      if (stored === undefined) return;
+      this.#isInFile = true;
+      const passedMs = Math.max(0, this.#clock.nowMs() - stored.keptAtMs);
+      const nowMs = this.#clock.monotonicMs();
+      for (const [group, key, clientId, ms] of stored.locks) {
+        const leftMs = Number(ms) - passedMs;
+        if (leftMs > 0) this.#put(group, key, { clientId, refreshedMs: nowMs + leftMs - LOCK_TTL_MS });
+      }
     } catch (error) {
       logger.warn("can't load the saved queue locks: {error}", { error });
     }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Sends without duplicates: within a topic's `dedup.window`, a repeated send gets the first one's result. */
-import { join } from "node:path";
 import type { Timer } from "../../base/loop/clock.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { type Family, gauge } from "../../base/metric_family.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { BrokerContext } from "../context.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
@@ -72,7 +72,7 @@ function keepWindows(
 ): void {
   const { store, topics, recent, windows, held } = parts;
   const { files, clock, settings, isSlave, onStop } = context;
-  const place = { files, directory: join(settings().storeDirectory, "rmq", "dedup"), log: store };
+  const place = { files, directory: ownPath(settings().storeDirectory, OwnFiles.dedup), log: store };
   if (recent.table === undefined) loadTable(context, place, topics, recent);
   const fill = new WindowFill({ store, recent, windows, clock });
   const save = (maxUnsavedBytes: number) => {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A broker's view of its own health. `/readyz`, the metrics and GET_BROKER_HEALTH all read it here. */
-import { join } from "node:path";
 import {
   type BrokerHealth,
   CONCERN_OF,
@@ -19,6 +18,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Visibility } from "../../protocol/visibility.ts";
 import type { Request, ReturningHandler } from "../../remoting/request.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { LiveConfig } from "../admin/admin_config.ts";
 import { connectedProxies, showsProxy } from "../clients/connected_requests.ts";
@@ -93,7 +93,7 @@ export class Health {
     this.#aside = new AsideStores(parts);
     const { files, clock, settings, replicaSet, onStop } = parts;
     const isCopy = () => replicaSet.isCopy;
-    const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "deleted_unread.json"));
+    const file = new JsonFile(files, clock, ownPath(settings().storeDirectory, OwnFiles.deletedUnread));
     this.deleted = new DeletedUnread({
       clock,
       store: parts.store,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import { join } from "node:path";
 import { usableMemory } from "../../base/memory/memory.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { JsonFile } from "../state/json_file.ts";
 import type { BrokerContext } from "../context.ts";
@@ -40,7 +40,7 @@ export function openPull(
     isResetAtMaster: (...queue) => offsets.isResetAtMaster(...queue),
     isHot: (topic, queueId, queueOffset) => store.isHot(topic, queueId, queueOffset),
   });
-  const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "cold_read_limits.json"));
+  const file = new JsonFile(files, clock, ownPath(settings().storeDirectory, OwnFiles.coldReadLimits));
   const coldReads = new ColdReads({ clock, settings, store, file, memoryBytes: usableMemory().totalBytes });
   onStop(() => coldReads.stop());
   return { hold, rules, coldReads };

@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import process from "node:process";
 import { getLogger } from "@logtape/logtape";
 import { findLockHolder, lockFile } from "../../base/runtime/file_lock.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 
 const logger = getLogger(["rmq", "cli"]);
 
@@ -20,7 +21,7 @@ export function nameServerRunDirectory(kvTableFile: string, port: number): strin
 
 /** A broker needs only a pid file; the store has the lock. */
 function brokerPidFile(storeDirectory: string): string {
-  return join(storeDirectory, "rmq", "broker.pid");
+  return ownPath(storeDirectory, OwnFiles.pid);
 }
 
 /** Creates a name server's lock and pid file. A failure is only logged: the server works without them. */

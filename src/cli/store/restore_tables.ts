@@ -12,6 +12,7 @@ import { encodeJson } from "../../protocol/java_json.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import { diskFiles as files } from "../../store/files/disk_files.ts";
 import { makeDurableDirectory } from "../../store/files/make_directory.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import { diskReader } from "../../store/inspect/reader.ts";
 import { isStorableName } from "../../store/queues/queue_files.ts";
 import { readJournaled, readTables } from "./tables.ts";
@@ -30,7 +31,7 @@ export function advanceTables(directory: string, later: string, logEnd: number):
   );
   for (const [topic, end] of deleted) ends.set(topic, end);
   const gone = new Set(deleted.map(([topic]) => topic));
-  if (gone.size > 0) files.replace(join(directory, "rmq", "deleted_topics.json"), encodeJson({ ends }));
+  if (gone.size > 0) files.replace(ownPath(directory, OwnFiles.deletedTopics), encodeJson({ ends }));
   // A topic of the same name would inherit the keys.
   for (const topic of [...gone].filter(isStorableName)) {
     for (const part of ["compactionLog", "compactionCq"]) {

@@ -21,6 +21,7 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { MalformedError } from "../../protocol/header.ts";
 import { parseJsonObject } from "../../protocol/java_json.ts";
 import { isSystemTopic } from "../../protocol/topic_name.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import { Findings } from "../../store/inspect/findings.ts";
 import type { StoreReader } from "../../store/inspect/reader.ts";
 import type { StoredTables } from "../../store/inspect/verify.ts";
@@ -44,7 +45,7 @@ export function readTables(reader: StoreReader, directory: string, findings?: Fi
   );
   const delayOffsets = table("delayOffset.json", delayOffsetsOf);
   for (const name of otherTables(reader, config, [...known, "lmqConsumerOffset.json"])) table(name, () => {});
-  const deletedFile = join(directory, "rmq", "deleted_topics.json");
+  const deletedFile = ownPath(directory, OwnFiles.deletedTopics);
   const deleted = readTable(reader, deletedFile, ({ ends }) => deletedTopicsFromJson(ends), findings);
   return {
     isBuiltIn: isSystemTopic,

@@ -4,14 +4,11 @@ import { Buffer } from "node:buffer";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { findLockHolder } from "../../base/runtime/file_lock.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import type { StoreReader } from "../inspect/reader.ts";
 import type { Manifest } from "./manifest.ts";
 import { type MemberPosition, readStanding, STANDING_RENEW_MS } from "./standing.ts";
 
-/** In `rmq/`; holds the time of the restore that made this store. */
-export const RESTORED_FILE = "restored";
-/** In `rmq/` from a restore until a broker has started on the store. */
-export const JUST_RESTORED_FILE = "just_restored";
 /** Longer than a set needs to drop a stuck slave. */
 const CONFIRM_WAIT_MS = 15_000;
 const CONFIRM_POLL_MS = 100;
@@ -96,7 +93,7 @@ export function whyBehind(
 
 /** Whether the store was restored after the history of `latest` began. It then starts a new one. */
 export function isRestoredSince(reader: StoreReader, directory: string, latest: Manifest): boolean {
-  const path = join(directory, "rmq", RESTORED_FILE);
+  const path = ownPath(directory, OwnFiles.restored);
   return reader.stat(path) !== undefined &&
     Number(Buffer.from(reader.read(path)).toString()) > (latest.historyMs ?? 0);
 }

@@ -12,6 +12,7 @@ import { RESTORE_MARK, RETAINED_DIRECTORY } from "../checkpoint/store_contents.t
 import { CHECKPOINT_AT, CHECKPOINT_FILE_BYTES } from "../files/checkpoint_format.ts";
 import { diskFiles as files } from "../files/disk_files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import { removeSegmentFiles, segmentPath } from "../files/segment_files.ts";
 import { queueRoot, readLayout } from "../inspect/layout.ts";
 import { recordAt } from "../inspect/log_facts.ts";
@@ -20,7 +21,6 @@ import { BatchQueueWriter, QueueWriter } from "../inspect/queue_writer.ts";
 import { diskReader } from "../inspect/reader.ts";
 import { linkOf } from "../log/log_link.ts";
 import { HEAD_BYTES } from "../log/record_head.ts";
-import { JUST_RESTORED_FILE, RESTORED_FILE } from "./history.ts";
 import type { Content, Manifest, SavedFile } from "./manifest.ts";
 import { CHUNK_BYTES, hashOf, type Repository, TRANSFERS } from "./repository.ts";
 import { isLocalFile } from "./state_files.ts";
@@ -221,8 +221,8 @@ export async function finishRestore(
   makeDurableDirectory(files, join(directory, "rmq"));
   // Later than the backup's history, even if this machine's clock is behind.
   const restoredMs = Math.max(Date.now(), backup.timeMs + 1);
-  files.replace(join(directory, "rmq", RESTORED_FILE), Buffer.from(String(restoredMs)));
-  files.replace(join(directory, "rmq", JUST_RESTORED_FILE), new Uint8Array());
+  files.replace(ownPath(directory, OwnFiles.restored), Buffer.from(String(restoredMs)));
+  files.replace(ownPath(directory, OwnFiles.justRestored), new Uint8Array());
   files.replace(join(directory, "abort"), new Uint8Array());
   files.remove(join(directory, RESTORE_MARK));
   files.syncDirectory(directory);

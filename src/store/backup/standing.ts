@@ -11,26 +11,17 @@ import { getLogger } from "@logtape/logtape";
 import * as v from "valibot";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
+import { type ContentOf, OwnFiles, ownPath } from "../files/own_files.ts";
 import { isGone, type StoreReader } from "../inspect/reader.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
-export const STANDING_FILE = "standing.json";
 const FILE_BYTES = 256;
 const UPDATE_MS = 1000;
 /** An unchanged standing is written this often, which shows that the broker is alive. */
 export const STANDING_RENEW_MS = 10_000;
 
-const standingSchema = v.object({
-  /** The epoch in which the member is master, or that of the master that it copies. */
-  epoch: v.number(),
-  /** A member without a master is `adrift`. */
-  role: v.picklist(["master", "slave", "adrift"]),
-  confirmedOffset: v.number(),
-  timeMs: v.number(),
-});
-
-export type MemberPosition = v.InferOutput<typeof standingSchema>;
+export type MemberPosition = ContentOf<typeof OwnFiles.standing>;
 type Facts = Omit<MemberPosition, "timeMs">;
 
 export class MemberPositionWriter {
@@ -42,7 +33,7 @@ export class MemberPositionWriter {
   #hasFailed = false;
 
   constructor(storeDirectory: string, clock: Clock, facts: () => Facts) {
-    this.#path = join(storeDirectory, "rmq", STANDING_FILE);
+    this.#path = ownPath(storeDirectory, OwnFiles.standing);
     this.#facts = facts;
     this.#timer = clock.every(UPDATE_MS, () => this.#update());
     this.#update();
@@ -83,12 +74,12 @@ export class MemberPositionWriter {
 
 /** Undefined if the store's last broker wrote none: it is in no controlled set, or is another program. */
 export function readStanding(reader: StoreReader, storeDirectory: string): MemberPosition | undefined {
-  const read = () => Buffer.from(reader.read(join(storeDirectory, "rmq", STANDING_FILE))).toString();
+  const read = () => Buffer.from(reader.read(ownPath(storeDirectory, OwnFiles.standing))).toString();
   try {
     let text = read();
     // A read may overlap a write.
     for (let again = read(); again !== text; again = read()) text = again;
-    const standing = v.parse(standingSchema, JSON.parse(text));
+    const standing = v.parse(OwnFiles.standing.schema, JSON.parse(text));
     const openedMs = reader.stat(join(storeDirectory, "abort"))?.modifiedMs ?? 0;
     return standing.timeMs >= Math.floor(openedMs) ? standing : undefined;
   } catch (error) {

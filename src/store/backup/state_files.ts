@@ -4,10 +4,9 @@ import { statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { isLightQueue } from "../dispatch/light_queues.ts";
+import { OwnFiles, ownPath, ownPathsWhere } from "../files/own_files.ts";
 import { queueRoot } from "../inspect/layout.ts";
 import { isGone, type StoreReader } from "../inspect/reader.ts";
-import { JUST_RESTORED_FILE, RESTORED_FILE } from "./history.ts";
-import { STANDING_FILE } from "./standing.ts";
 
 export interface StateFile {
   /** Relative to the store. */
@@ -17,36 +16,14 @@ export interface StateFile {
   readonly modifiedMs: number;
 }
 
-/** Files in `rmq/` that describe this disk, this process or its peers, and would mislead a restored broker. */
-const LOCAL_FILES = [
-  "clean_stop.json",
-  "queues.json",
-  "settled",
-  "in_use",
-  "rebuilding.json",
-  "log_directories.json",
-  "slaves.json",
-  "lacking.json",
-  "master.json",
-  "own_positions.json",
-  "queue_locks.json",
-  "broker.pid",
-  "member.json",
-  STANDING_FILE,
-  RESTORED_FILE,
-  JUST_RESTORED_FILE,
-];
+const LOCAL_PATHS = ownPathsWhere("isLocal");
 /** Tables that only define names. They are read after the log's end, so that they cover every message. */
 const DEFINITIONS = /^(config|rmq)\/(topics|subscriptionGroup|topicQueueMapping|catalog)\./;
-const DELETED_TOPICS = "rmq/deleted_topics.json";
 const TRIES = 20;
 const RETRY_MS = 50;
 
-/** A table's `.bak` counts too, because a broker reads it when the table is missing. */
 export function isLocalFile(path: string): boolean {
-  // The cache of the dedup windows is large, and changes all the time.
-  if (path.startsWith("rmq/dedup/")) return true;
-  return LOCAL_FILES.some((name) => path === `rmq/${name}` || path === `rmq/${name}.bak`);
+  return LOCAL_PATHS.some((local) => path === local || path.startsWith(`${local}/`));
 }
 
 /** Relative paths of the files below `folder`, except in the `skipped` folders. */
@@ -77,7 +54,7 @@ export function readDefinitions(reader: StoreReader, store: string): Promise<Sta
 /** The end of the log at each topic's deletion. Empty if the file is missing or damaged. */
 export function readDeletions(reader: StoreReader, store: string): ReadonlyMap<string, unknown> {
   try {
-    const text = new TextDecoder().decode(reader.read(join(store, DELETED_TOPICS)));
+    const text = new TextDecoder().decode(reader.read(ownPath(store, OwnFiles.deletedTopics)));
     return new Map(Object.entries(JSON.parse(text)?.ends ?? {}));
   } catch (error) {
     if (isGone(error) || error instanceof SyntaxError) return new Map();
@@ -100,7 +77,7 @@ export function hasDeletedSince(
 async function readState(reader: StoreReader, store: string, isWanted: (path: string) => boolean) {
   const found: StateFile[] = [];
   for (const folder of ["rmq", "config"]) {
-    const paths = filesBelow(reader, store, folder, ["rmq/deleted"]).filter((path) => !isLocalFile(path));
+    const paths = filesBelow(reader, store, folder, LOCAL_PATHS);
     for (const path of paths.filter((path) => isWanted(path) && !path.endsWith(".tmp"))) {
       const file = await readSettled(reader, store, path);
       if (file !== undefined) found.push(file);

@@ -14,6 +14,7 @@ import { BLANK_BYTES, MAGIC_BLANK } from "../../protocol/message/record.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { type ContentOf, OwnFiles, readNote, writeNote } from "../files/own_files.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
 import { recordAt } from "../log/log_scan.ts";
@@ -35,35 +36,8 @@ const ZERO_BYTES = 4096;
 /** Past this many deletions the saved queue states are dropped; damage has usually been found by then. */
 const MAX_DELETED_TOPICS = 1000;
 
-export interface CleanStop extends QueueTotals {
-  /** Where the log ends, which is where its last record ends. */
-  logEnd: number;
-  lastRecordOffset: number;
-  physicMsgTimestampMs: number;
-  logicsMsgTimestampMs: number;
-  indexMsgTimestampMs: number;
-  /** Absent if all queues must be checked. */
-  queues?: QueuesFingerprint | undefined;
-}
-
-/** Fingerprint of the queues that `rmq/queues.json` describes. */
-export interface QueuesFingerprint {
-  /** Checksum of `rmq/queues.json`. */
-  checksum: number;
-  topicNamesChecksum: number;
-  queueFileBytes: number;
-  minPhysicalOffset: number;
-  /** Modification time of the checkpoint, which every shutdown writes. Some copies keep only seconds. */
-  checkpointSecond: number;
-  /** Topics deleted since; their saved states are ignored. */
-  deletedTopics?: readonly string[];
-}
-
-/** Durable on return. */
-function writeCleanStop(files: Files, path: string, state: CleanStop): void {
-  makeDurableDirectory(files, dirname(path));
-  files.replace(path, new TextEncoder().encode(JSON.stringify(state)));
-}
+export type CleanStop = ContentOf<typeof OwnFiles.cleanStop>;
+export type QueuesFingerprint = NonNullable<CleanStop["queues"]>;
 
 export interface CleanEnd {
   files: Files;
@@ -89,7 +63,7 @@ export function recordCleanStop(
       const left = queuesAreTrimmed
         ? saveQueues(queuePaths(files, directory), queues, log.minOffset)
         : undefined;
-      writeCleanStop(files, cleanStop, {
+      writeNote(files, cleanStop, {
         logEnd,
         lastRecordOffset,
         ...queues.totals(),
@@ -171,7 +145,7 @@ export function forgetSavedQueues(files: Files, { cleanStop }: StoreDirectory, t
     if (deletedTopics.includes(topic)) return;
     const queues = { ...last.queues, deletedTopics: [...deletedTopics, topic] };
     const isKnown = deletedTopics.length < MAX_DELETED_TOPICS;
-    writeCleanStop(files, cleanStop, { ...last, queues: isKnown ? queues : undefined });
+    writeNote(files, cleanStop, { ...last, queues: isKnown ? queues : undefined });
   } catch (error) {
     logger.warn("after a crash, the deleted messages of {topic} may reappear: {error}", {
       topic,
@@ -189,41 +163,8 @@ function marksOf({ files, consumeQueue, checkpoint }: QueuePaths) {
 
 /** Undefined if the file is missing or unreadable. */
 export function readCleanStop(files: Files, path: string): CleanStop | undefined {
-  if (files.stat(path)?.kind !== "file") return undefined;
-  try {
-    const state = JSON.parse(new TextDecoder().decode(files.read(path)));
-    const isWhole = NAMES.every((name) => Number.isSafeInteger(state?.[name]) && state[name] >= 0);
-    if (isWhole) return isFingerprint(state.queues) ? state : { ...state, queues: undefined };
-    logger.warn("{path} is corrupt; ignored", { path });
-  } catch (error) {
-    logger.warn("{path} can't be read; ignored: {error}", { path, error });
-  }
-  return undefined;
+  return readNote(files, path, OwnFiles.cleanStop);
 }
-
-const NAMES: readonly Exclude<keyof CleanStop, "queues">[] = [
-  "logEnd",
-  "lastRecordOffset",
-  "queueCount",
-  "queueEnds",
-  "physicMsgTimestampMs",
-  "logicsMsgTimestampMs",
-  "indexMsgTimestampMs",
-];
-
-function isFingerprint(queues: QueuesFingerprint | undefined): boolean {
-  return queues !== undefined && queues !== null &&
-    FINGERPRINT_NAMES.every((name) => Number.isSafeInteger(queues[name])) &&
-    (queues.deletedTopics === undefined || Array.isArray(queues.deletedTopics));
-}
-
-const FINGERPRINT_NAMES: readonly (keyof QueuesFingerprint)[] = [
-  "checksum",
-  "topicNamesChecksum",
-  "queueFileBytes",
-  "minPhysicalOffset",
-  "checkpointSecond",
-];
 
 /** Returns the store time of the last message, or undefined if the store changed since the shutdown. */
 export function confirmCleanStop(

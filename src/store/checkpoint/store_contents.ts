@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { rmqCommand } from "../../base/text/command_line.ts";
 import type { Files } from "../files/files.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import { StoreCorruptError } from "../types.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -125,7 +126,7 @@ function* databasesOf(files: Files, directory: string) {
 
 /** Exists once log files may have been deleted because tiered storage has them. */
 export function tiersNotePath(directory: string): string {
-  return join(directory, "rmq", "tiered");
+  return ownPath(directory, OwnFiles.tiered);
 }
 
 /** For a broker without tiered storage, which would move consumers past the messages there. */

@@ -18,6 +18,7 @@ import { type FileLock, FileLockedError, lockFile } from "../../base/runtime/fil
 import type { Files } from "../files/files.ts";
 import { type LogPlaces, openLogDirectories } from "../files/log_directories.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import { finishExchange } from "../index/index_exchange.ts";
 import { setAsideIfPlanned } from "./set_aside.ts";
 import { rejectUnsupported, warnOfUnusedData } from "./store_contents.ts";
@@ -117,25 +118,25 @@ export class StoreDirectory {
 
   /** rmq's own files are in `rmq/`, because Apache rejects unknown files in its directories. */
   get cleanStop(): string {
-    return join(this.path, "rmq", "clean_stop.json");
+    return ownPath(this.path, OwnFiles.cleanStop);
   }
 
   /** The bounds of each queue at the last clean shutdown. */
   get queueStates(): string {
-    return join(this.path, "rmq", "queues.json");
+    return ownPath(this.path, OwnFiles.queueStates);
   }
 
   get inUse(): string {
-    return join(this.path, "rmq", "in_use");
+    return ownPath(this.path, OwnFiles.inUse);
   }
 
   /** Files of deleted topics, awaiting removal. */
   get deletedFiles(): string {
-    return join(this.path, "rmq", "deleted");
+    return ownPath(this.path, OwnFiles.deleted);
   }
 
   get durableMark(): string {
-    return join(this.path, "rmq", "settled");
+    return ownPath(this.path, OwnFiles.durableMark);
   }
 
   get abort(): string {

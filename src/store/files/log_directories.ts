@@ -3,10 +3,11 @@
  * A log in several directories: where a new file goes, and the note that keeps a directory from being
  * forgotten. [RMQ MultiPathMappedFileQueue]
  */
-import { dirname, join } from "node:path";
+import * as v from "valibot";
 import { StoreCorruptError } from "../types.ts";
 import { type Files, usedPercent } from "./files.ts";
 import { makeDurableDirectory } from "./make_directory.ts";
+import { OwnFiles, ownPath, writeNote } from "./own_files.ts";
 import { SEGMENT_NAME, type SegmentSpread } from "./segment_files.ts";
 
 export interface LogPlaces {
@@ -47,21 +48,17 @@ export function spreadOf(
   };
 }
 
-function notePath(storeDirectory: string): string {
-  return join(storeDirectory, "rmq", "log_directories.json");
-}
-
 /** The directories of the log at the last start; undefined if it had one, or the store was copied since. */
 export function notedLogDirectories(
   files: Pick<Files, "stat" | "read">,
   storeDirectory: string,
 ): string[] | undefined {
-  const path = notePath(storeDirectory);
+  const path = ownPath(storeDirectory, OwnFiles.logDirectories);
   if (files.stat(path) === undefined) return undefined;
   const text = new TextDecoder().decode(files.read(path));
   try {
-    const { store, directories } = JSON.parse(text);
-    return store === storeDirectory && directories.length > 0 ? directories.map(String) : undefined;
+    const { store, directories } = v.parse(OwnFiles.logDirectories.schema, JSON.parse(text));
+    return store === storeDirectory ? directories : undefined;
   } catch {
     return undefined;
   }
@@ -76,7 +73,7 @@ export function openLogDirectories(options: LogPlaces & { files: Files; storeDir
   const { files, storeDirectory } = options;
   const directories = allLogDirectories(options);
   const noted = notedLogDirectories(files, storeDirectory) ?? [];
-  const path = notePath(storeDirectory);
+  const path = ownPath(storeDirectory, OwnFiles.logDirectories);
   for (const directory of noted) {
     const isConfigured = directories.includes(directory);
     if (isConfigured && files.stat(directory) === undefined) {
@@ -101,6 +98,5 @@ export function openLogDirectories(options: LogPlaces & { files: Files; storeDir
   for (const directory of writableLogDirectories(options)) makeDurableDirectory(files, directory);
   if (options.logSpread === undefined) return files.stat(path) && files.remove(path);
   if (noted.join("\0") === directories.join("\0")) return;
-  makeDurableDirectory(files, dirname(path));
-  files.replace(path, new TextEncoder().encode(JSON.stringify({ store: storeDirectory, directories })));
+  writeNote(files, path, { store: storeDirectory, directories });
 }

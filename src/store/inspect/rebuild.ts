@@ -16,6 +16,7 @@ import { queueTagsCode } from "../dispatch/queue_tags.ts";
 import { isIndexed, isInQueues, propertyTextOf, topicOf } from "../dispatch/record_targets.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import { exchangeIndex, move, REPAIR_DIRECTORY } from "../index/index_exchange.ts";
 import type { IndexShape } from "../index/index_file.ts";
 import { MessageIndex } from "../index/message_index.ts";
@@ -131,7 +132,7 @@ export function removeTree(files: Files, path: string): void {
 
 /** Forces the next start to check all queues. Durable on return. */
 function forgetQueueStates(files: Files, directory: string): void {
-  const states = join(directory, "rmq", "queues.json");
+  const states = ownPath(directory, OwnFiles.queueStates);
   if (files.stat(states) === undefined) return;
   files.remove(states);
   files.syncDirectory(dirname(states));

@@ -2,23 +2,12 @@
 /**
  * `rmq/rebuilding.json` lists the queues being rebuilt, from before their first change until they are
  * durable. A half-built queue merely looks shorter, so the next start rebuilds every queue listed here.
- *
- * ```
- * [{"topic":"TOPIC","queueId":0,"isBatched":false}, …]
- * ```
  */
-import { dirname, join } from "node:path";
-import { getLogger } from "@logtape/logtape";
+import { dirname } from "node:path";
 import type { Files } from "../files/files.ts";
-import { makeDurableDirectory } from "../files/make_directory.ts";
+import { type ContentOf, OwnFiles, ownPath, readNote, writeNote } from "../files/own_files.ts";
 
-const logger = getLogger(["rmq", "store"]);
-
-export interface NotedQueue {
-  readonly topic: string;
-  readonly queueId: number;
-  readonly isBatched: boolean;
-}
+export type NotedQueue = ContentOf<typeof OwnFiles.rebuilding>[number];
 
 export class RebuildNote {
   /** Whether the file is unreadable, so that any queue may be half built. */
@@ -29,8 +18,8 @@ export class RebuildNote {
 
   constructor(files: Files, storeDirectory: string) {
     this.#files = files;
-    this.#path = join(storeDirectory, "rmq", "rebuilding.json");
-    const queues = this.#read();
+    this.#path = ownPath(storeDirectory, OwnFiles.rebuilding);
+    const queues = files.stat(this.#path) ? readNote(files, this.#path, OwnFiles.rebuilding) : [];
     this.isDamaged = queues === undefined;
     for (const queue of queues ?? []) this.#queues.set(keyOf(queue), queue);
   }
@@ -49,7 +38,6 @@ export class RebuildNote {
       const queue = { topic, queueId, isBatched };
       this.#queues.set(keyOf(queue), queue);
     }
-    makeDurableDirectory(this.#files, dirname(this.#path));
     this.#write();
   }
 
@@ -66,29 +54,10 @@ export class RebuildNote {
   }
 
   #write(): void {
-    if (this.#queues.size > 0) {
-      return this.#files.replace(this.#path, new TextEncoder().encode(JSON.stringify(this.queues)));
-    }
+    if (this.#queues.size > 0) return writeNote(this.#files, this.#path, this.queues);
     this.#files.remove(this.#path);
     this.#files.syncDirectory(dirname(this.#path));
   }
-
-  #read(): NotedQueue[] | undefined {
-    if (this.#files.stat(this.#path) === undefined) return [];
-    try {
-      const queues = JSON.parse(new TextDecoder().decode(this.#files.read(this.#path)));
-      if (Array.isArray(queues) && queues.every(isNotedQueue)) return queues;
-      logger.error("{path} is corrupt", { path: this.#path });
-    } catch (error) {
-      logger.error("{path} can't be read: {error}", { path: this.#path, error });
-    }
-    return undefined;
-  }
-}
-
-function isNotedQueue(queue: Partial<NotedQueue> | null): boolean {
-  return typeof queue?.topic === "string" && Number.isSafeInteger(queue.queueId) &&
-    typeof queue.isBatched === "boolean";
 }
 
 function keyOf({ topic, queueId }: NotedQueue): string {

@@ -11,6 +11,7 @@ import type { DurableMarkFile } from "../checkpoint/durable_mark.ts";
 import type { StoreDirectory } from "../checkpoint/store_directory.ts";
 import type { Files } from "../files/files.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { OwnFiles, ownPath } from "../files/own_files.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
 import { scanPastDamage } from "../log/log_scan.ts";
 import { recordBefore } from "../log/record_before.ts";
@@ -36,7 +37,7 @@ interface ClosingStore {
 
 /** Each file here holds the records of one cut, back to back, as they were in the log. */
 export function cutDirectory(storeDirectory: string): string {
-  return join(storeDirectory, "rmq", "cut");
+  return ownPath(storeDirectory, OwnFiles.cut);
 }
 
 /** Everything must be flushed. @throws I/O errors */

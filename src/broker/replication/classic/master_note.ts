@@ -5,7 +5,7 @@
  * so that a diverged slave serves no consumers after a restart.
  */
 import { getLogger } from "@logtape/logtape";
-import { asText } from "../../../protocol/bodies/json_fields.ts";
+import { decoderOf, OwnFiles } from "../../../store/files/own_files.ts";
 import type { JsonFile } from "../../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -25,11 +25,7 @@ export class MasterNote {
   /** @throws ConfigFileError */
   constructor(file: JsonFile) {
     this.#file = file;
-    const stored = file.load((object) => ({
-      address: asText(object.address),
-      haAddress: asText(object.haAddress),
-      hasOtherLog: object.hasOtherLog === true,
-    }));
+    const stored = file.load(decoderOf(OwnFiles.master));
     if (stored?.address) this.#place = { address: stored.address, haAddress: stored.haAddress || undefined };
     this.#hasOtherLog = stored?.hasOtherLog ?? false;
   }

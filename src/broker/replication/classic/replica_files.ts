@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Replication state in the store's `rmq/` directory. */
 import { getLogger } from "@logtape/logtape";
-import { asInteger, asText, asTextList } from "../../../protocol/bodies/json_fields.ts";
+import {
+  type ContentOf,
+  decoderOf,
+  type OwnFile,
+  OwnFiles,
+  ownPath,
+} from "../../../store/files/own_files.ts";
 import { ConfigFileError, JsonFile } from "../../state/json_file.ts";
 import { join } from "node:path";
 import { bootId } from "../../../base/os/boot_id.ts";
@@ -15,10 +21,6 @@ import { OffsetResets } from "../../offsets/offset_resets.ts";
 import { MasterNote } from "./master_note.ts";
 
 const logger = getLogger(["rmq", "broker"]);
-
-/** Consumer offsets committed on a slave that the master does not have yet. */
-const OWN_POSITIONS = "own_positions.json";
-const MASTER_NOTE = "master.json";
 
 interface ReplicaFiles {
   readonly resets: OffsetResets;
@@ -41,18 +43,18 @@ export function openReplicaFiles(
   const isSlave = brokerRole === "SLAVE";
   const directory = join(storeDirectory, "rmq");
   makeDurableDirectory(files, directory);
-  const file = (name: string) => new JsonFile(files, clock, join(directory, name));
+  const file = ({ name }: OwnFile) => new JsonFile(files, clock, join(directory, name));
   const lacking = new MissingLogNote(
-    file("lacking.json"),
+    file(OwnFiles.missingLog),
     isSlave ? undefined : `${brokerName}@${clusterName}`,
   );
   return {
     resets: new OffsetResets({ files, clock, directory }),
-    deletedTopics: new DeletedTopics(file("deleted_topics.json"), store),
-    knownSlaves: new KnownSlaves(file("slaves.json"), bootId()),
+    deletedTopics: new DeletedTopics(file(OwnFiles.deletedTopics), store),
+    knownSlaves: new KnownSlaves(file(OwnFiles.slaves), bootId()),
     lacking,
-    ownPositions: isSlave ? file(OWN_POSITIONS) : undefined,
-    masterNote: isSlave ? new MasterNote(file(MASTER_NOTE)) : undefined,
+    ownPositions: isSlave ? file(OwnFiles.ownPositions) : undefined,
+    masterNote: isSlave ? new MasterNote(file(OwnFiles.master)) : undefined,
   };
 }
 
@@ -71,7 +73,7 @@ export function beginAsMaster(
   if (wasSlave(files, storeDirectory)) {
     knownSlaves.succeed(masterIn(files, clock, storeDirectory), clock.nowMs());
   }
-  for (const name of [OWN_POSITIONS, MASTER_NOTE]) {
+  for (const { name } of [OwnFiles.ownPositions, OwnFiles.master]) {
     files.remove(join(directory, `${name}.bak`));
     files.remove(join(directory, name));
   }
@@ -79,13 +81,13 @@ export function beginAsMaster(
 
 /** Whether this broker has run as a slave with a known master since it last ran as master. */
 export function wasSlave(files: Files, storeDirectory: string): boolean {
-  return files.stat(join(storeDirectory, "rmq", MASTER_NOTE)) !== undefined;
+  return files.stat(ownPath(storeDirectory, OwnFiles.master)) !== undefined;
 }
 
 /** The address of the master that this broker followed; undefined unless `wasSlave`. */
 export function masterIn(files: Files, clock: Clock, storeDirectory: string): string | undefined {
   try {
-    return new MasterNote(new JsonFile(files, clock, join(storeDirectory, "rmq", MASTER_NOTE))).place
+    return new MasterNote(new JsonFile(files, clock, ownPath(storeDirectory, OwnFiles.master))).place
       ?.address;
   } catch (error) {
     if (!(error instanceof ConfigFileError)) throw error;
@@ -111,13 +113,8 @@ export class KnownSlaves {
   constructor(file: JsonFile, bootId: string | undefined) {
     this.#file = file;
     this.#bootId = bootId;
-    const stored = file.load((object) => ({
-      addresses: asTextList(object.slaves),
-      bootId: asText(object.bootId),
-      formerMaster: asText(object.formerMaster),
-      promotedMs: asInteger(object.promotedMs, 0),
-    }));
-    this.#addresses = stored?.addresses ?? [];
+    const stored = file.load(decoderOf(OwnFiles.slaves));
+    this.#addresses = stored?.slaves ?? [];
     this.#formerMaster = stored?.formerMaster;
     this.#promotedMs = stored?.promotedMs ?? 0;
     this.#lastBootId = stored?.bootId;
@@ -178,15 +175,7 @@ export class KnownSlaves {
   }
 }
 
-export interface MissingLog {
-  /** Address of the slave that had the missing range. */
-  readonly slave: string;
-  readonly endOffset: number;
-  /** End of the local log when that slave was found to be master, where the logs may diverge; else -1. */
-  readonly asMasterFrom: number;
-  /** This broker's `brokerName@clusterName` at the time. */
-  readonly set?: string | undefined;
-}
+export type MissingLog = ContentOf<typeof OwnFiles.missingLog>;
 
 const NOTHING: MissingLog = { slave: "", endOffset: 0, asMasterFrom: -1 };
 
@@ -206,13 +195,9 @@ export class MissingLogNote {
   constructor(file: JsonFile, set?: string) {
     this.#file = file;
     this.#set = set;
-    const stored = file.load((object) => ({
-      slave: asText(object.slave) ?? "",
-      endOffset: asInteger(object.endOffset, 0),
-      asMasterFrom: asInteger(object.asMasterFrom, -1),
-      set: asText(object.set) ?? set,
-    }));
-    if (set === undefined || stored?.set === set) this.#noted = stored;
+    const stored = file.load(decoderOf(OwnFiles.missingLog));
+    const noted = stored && { ...stored, set: stored.set ?? set };
+    if (set === undefined || noted?.set === set) this.#noted = noted;
   }
 
   /** The range that a log ending at `ownEnd` may be missing, if any. */

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Runs a broker in controller mode: a `SetMember` opens it, again for each role. Loaded only in that mode. */
-import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import { atMost } from "../../../base/loop/at_most.ts";
 import { bootId } from "../../../base/os/boot_id.ts";
@@ -11,6 +10,7 @@ import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import { DelegatingClient, type Lender } from "../../../access/lending.ts";
 import { RemotingClient } from "../../../remoting/client.ts";
 import { RemotingServer, type RemotingServerOptions } from "../../../remoting/server.ts";
+import { OwnFiles, ownPath } from "../../../store/files/own_files.ts";
 import type { Network } from "../log_shipping/mod.ts";
 import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
@@ -79,7 +79,7 @@ export async function startMember<O extends MemberBrokerOptions, B extends Runni
   const setFile = new JsonFile(
     files,
     clock,
-    join(options.settings().storeDirectory, "rmq", "set_settings.json"),
+    ownPath(options.settings().storeDirectory, OwnFiles.setSettings),
   );
   const setSettings = new SetSettings(setFile, options.config, clock);
   const settings = options.settings();
