@@ -71,6 +71,8 @@ export interface MemoryFilesOptions {
 interface Disk {
   root: MemoryDirectory;
   counter: Counter;
+  /** What other programs use, besides the capacity. */
+  foreignBytes?: number;
 }
 
 /** The size that `space` reports for an unlimited disk. */
@@ -184,6 +186,17 @@ export class MemoryFiles implements Files {
     const inode = this.#file("damage", path);
     inode.write(bytes, position, inode.modifiedMs);
     inode.settle(inode.sequence);
+  }
+
+  /** Sets the capacity so that this share is in use, with `foreignBytes` of other programs. */
+  fill(percent: number, foreignBytes: number): void {
+    this.#disk.foreignBytes = foreignBytes;
+    this.capacityBytes = Math.ceil((this.#usedBytes() + foreignBytes) * 100 / percent) - foreignBytes;
+  }
+
+  /** Makes the disk unlimited. */
+  free(): void {
+    this.capacityBytes = UNBOUNDED_BYTES;
   }
 
   setModified(path: string, modifiedMs: number): void {
@@ -360,7 +373,11 @@ export class MemoryFiles implements Files {
     this.#checkAlive();
     if (this.#find(path) === undefined) throw new MemoryFileError("ENOENT", "statfs", path);
     const freeBytes = this.capacityBytes - this.#usedBytes();
-    return { totalBytes: this.capacityBytes, freeBytes, usableBytes: freeBytes };
+    return {
+      totalBytes: this.capacityBytes + (this.#disk.foreignBytes ?? 0),
+      freeBytes,
+      usableBytes: freeBytes,
+    };
   }
 
   // Used by open files

@@ -143,7 +143,7 @@ export class TestClient {
   }
 }
 
-export function sign(client: TestClient, user: string, password: string): TestClient {
+export function sign<T extends Pick<TestClient, "headers">>(client: T, user: string, password: string): T {
   const date = client.headers["x-mq-date-time"] = "20260101T000000Z";
   const signature = createHmac("sha1", password).update(date).digest("hex");
   client.headers.authorization =

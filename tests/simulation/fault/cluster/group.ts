@@ -1,21 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-/** A consumer group with two members, each a process that runs the TypeScript client. */
-import { Consumer, type Message, SimpleConsumer } from "../../../../src/client/mod.ts";
+/** A consumer group with two members, each a process that runs a client. */
+import { type Application, type Consuming, LEASE_MS } from "./clients/application.ts";
+import { receiveByGrpc } from "./clients/grpc.ts";
+import { receiveByJms } from "./clients/jms.ts";
+import { pop, pull } from "./clients/typescript.ts";
 import type { Decision, Excuse, Terms } from "./model/excuses.ts";
-import { connectionOf, idsIn, parseBody, TOPIC } from "./producers.ts";
+import { idsIn, parseBody, TOPIC } from "./producers.ts";
 import { type Process, sleep } from "./runtime/process.ts";
 import type { World } from "./world.ts";
 
-export type Mode = "pull" | "pop" | "ordered" | "broadcast";
+const CLIENTS = {
+  pull,
+  pop,
+  ordered: (application: Application) => pop(application, true),
+  broadcast: pop,
+  grpc: receiveByGrpc,
+  jms: receiveByJms,
+};
 
-const LEASE_MS = 6000;
+export type Mode = keyof typeof CLIENTS;
+
 /** A late ack succeeds and changes nothing. A lease can begin five seconds before its response, on a slow disk. */
 const IN_TIME_MS = LEASE_MS - 5100;
 const RETRY_COUNT = 2;
-const RETRY_DELAYS_MS = [3000, 15_000];
 /** Longer than a handler may take. */
 const HANG_MS = 20_000;
-const MAX_HANDLING_MS = 12_000;
 /** By then the brokers know that a connection has closed. */
 const CLOSE_MS = 100;
 
@@ -26,7 +35,7 @@ interface Member {
   /** When a broker last sent each message to it. */
   readonly servedMs: Map<number, number>;
   process?: Process | undefined;
-  consumer?: { stop(): Promise<void> } | undefined;
+  consumer?: Consuming | undefined;
 }
 
 export class Group {
@@ -60,7 +69,9 @@ export class Group {
   get creation(): string {
     const broadcast = this.mode === "broadcast" ? " --delivery broadcast --member-timeout 7d" : "";
     const retention = this.world.has("long retention") ? " --dlq-retention 365d" : "";
-    return `group create ${this.name} --replace --retries ${RETRY_COUNT}${broadcast}${retention}`;
+    // A gRPC client can't say where its group starts.
+    const start = this.mode === "grpc" ? " --from first" : "";
+    return `group create ${this.name} --replace --retries ${RETRY_COUNT}${broadcast}${retention}${start}`;
   }
 
   /** Runs in the operator's process. */
@@ -124,9 +135,14 @@ export class Group {
   #startMember(member: Member): void {
     if (this.#isAway || member.process !== undefined) return;
     member.process = this.world.spawn(member.name, (process) => {
-      const consuming = this.mode === "pull" ? this.#pull(member, process) : this.#pop(member, process);
-      // An application that can't start exits.
-      consuming.catch(() => process.kill());
+      member.consumer = CLIENTS[this.mode]({
+        world: this.world,
+        group: this.name,
+        clientId: member.name,
+        user: this.user,
+        handle: (body, ack) => this.#handle(member, process, body, ack),
+      });
+      member.consumer.outcome.catch(() => process.kill());
     });
     member.process.onPacket = (packet, servedMs) => {
       for (const id of idsIn(packet)) {
@@ -141,56 +157,17 @@ export class Group {
     };
   }
 
-  get #options() {
-    return {
-      ...connectionOf(this.world, this.user),
-      group: this.name,
-      subscriptions: { [TOPIC]: "*" },
-      from: "first" as const,
-    };
-  }
-
-  #pull(member: Member, process: Process): Promise<void> {
-    const consumer = new Consumer({
-      ...this.#options,
-      batchCount: 1,
-      onMessages: async ([{ body }]) => {
-        if (await this.#handle(member, process, body)) return;
-        this.failedPulls.add(parseBody(body).id);
-        throw new Error("the handler fails");
-      },
-    });
-    member.consumer = consumer;
-    return consumer.on("error", () => {}).start();
-  }
-
-  #pop(member: Member, process: Process): Promise<void> {
-    const consumer = new SimpleConsumer({
-      ...this.#options,
-      clientId: member.name,
-      orderly: this.mode === "ordered",
-      maxUnacked: 8,
-      leaseMs: LEASE_MS,
-      maxHandlingMs: MAX_HANDLING_MS,
-      retryDelaysMs: RETRY_DELAYS_MS,
-    });
-    member.consumer = consumer;
-    const onMessage = async (message: Message) => {
-      const { model, scheduler } = this.world;
-      const { id } = parseBody(message.body);
-      const inTimeMs = member.servedMs.get(id)! + IN_TIME_MS;
-      if (!await this.#handle(member, process, message.body)) return void message.retry();
-      const isInTime = () => !process.isDead && scheduler.wallMs < inTimeMs && model.skewMs === 0;
-      message.ack().then(() => isInTime() && model.confirmed(member.reader, id), () => {});
-    };
-    return consumer.on("error", () => {}).run(onMessage, { concurrency: 3 });
-  }
-
-  /** @returns whether the handler has succeeded */
-  async #handle({ reader }: Member, process: Process, body: Uint8Array): Promise<boolean> {
-    const { model, isHealing } = this.world;
+  async #handle(
+    { reader, servedMs }: Member,
+    process: Process,
+    body: Uint8Array | string,
+    ack?: () => Promise<unknown>,
+  ): Promise<boolean> {
+    const { model, scheduler, isHealing } = this.world;
     if (process.isDead) return false;
     const { id, trouble: planned } = parseBody(body);
+    if (!Number.isInteger(id)) model.fail("stray", `${reader} gets a damaged message`);
+    const inTimeMs = servedMs.get(id)! + IN_TIME_MS;
     const isFirst = !this.#failed.has(`${reader} ${id}`);
     const trouble = isHealing || !isFirst && (planned === "fails-once" || planned === "hangs")
       ? "none"
@@ -199,7 +176,13 @@ export class Group {
     if (trouble !== "none") this.#failed.add(`${reader} ${id}`);
     await sleep(trouble === "hangs" ? HANG_MS : process.random.between(1, 40));
     if (trouble === "crashes") process.kill();
-    if (trouble === "none") model.consumed(reader, id);
-    return trouble === "none";
+    if (trouble !== "none") {
+      if (this.mode === "pull") this.failedPulls.add(id);
+      return false;
+    }
+    model.consumed(reader, id);
+    const isInTime = () => !process.isDead && scheduler.wallMs < inTimeMs && model.skewMs === 0;
+    ack?.().then(() => isInTime() && model.confirmed(reader, id), () => {});
+    return true;
   }
 }

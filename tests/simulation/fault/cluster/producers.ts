@@ -4,7 +4,7 @@ import type { Buffer } from "node:buffer";
 import { type OutgoingMessage, Producer } from "../../../../src/client/mod.ts";
 import type { Decision } from "../../../../src/client/transactions.ts";
 import type { Process } from "./runtime/process.ts";
-import { ROOT } from "./servers.ts";
+import { DELAY_LEVELS_MS, ROOT } from "./servers.ts";
 import type { World } from "./world.ts";
 
 export const TOPIC = "orders";
@@ -12,10 +12,15 @@ export const TOPIC = "orders";
 /** What handlers do with a message until the healing begins. */
 export type Trouble = "none" | "fails-once" | "fails" | "hangs" | "crashes";
 
-export interface Order extends Pick<OutgoingMessage, "delayMs" | "delayLevel" | "ttlMs" | "brokerName"> {
+export interface Order
+  extends Pick<OutgoingMessage, "delayMs" | "delayLevel" | "ttlMs" | "brokerName" | "tags"> {
+  readonly topic?: string;
   readonly key?: string | undefined;
   readonly trouble?: Trouble;
 }
+
+/** Finds bodies, with their ids. */
+export const BODY = /#(\d+) [a-z-]+ \./g;
 
 export function bodyOf(id: number, trouble: Trouble = "none"): string {
   return `#${id} ${trouble} `.padEnd(20 + id * 37 % 200, ".");
@@ -28,7 +33,7 @@ export function parseBody(body: Uint8Array | string): { id: number; trouble: Tro
 
 /** The messages whose bodies are in these bytes. */
 export function idsIn(packet: Buffer): number[] {
-  return [...packet.toString("latin1").matchAll(/#(\d+) [a-z-]+ \./g)].map(([, id]) => Number(id));
+  return [...packet.toString("latin1").matchAll(BODY)].map(([, id]) => Number(id));
 }
 
 /** The options that all clients have. */
@@ -59,12 +64,17 @@ export class Producers {
     });
   }
 
+  /** Tells the model of a message. @returns its id */
+  announce(
+    { key, ttlMs, delayLevel, delayMs = delayLevel && DELAY_LEVELS_MS[delayLevel - 1] }: Order,
+  ): number {
+    return this.#world.model.sent({ topic: TOPIC, key, ttlMs, delayMs });
+  }
+
   /** @returns the ids */
   send(orders: readonly Order[]): number[] {
-    const { model } = this.#world;
     return orders.map((order) => {
-      const { key, ttlMs, delayLevel, delayMs = delayLevel && delayLevel * 1000 } = order;
-      const id = model.sent({ topic: TOPIC, key, ttlMs, delayMs });
+      const id = this.announce(order);
       this.#world.work(this.process, () => this.attempt(id, order));
       return id;
     });
@@ -74,7 +84,7 @@ export class Producers {
   async attempt(id: number, order: Order, properties: Record<string, string> = {}): Promise<boolean> {
     const { model } = this.#world;
     const { key, trouble, ...options } = order;
-    const message = { ...options, topic: TOPIC, body: bodyOf(id, trouble), keys: `k${id}`, properties };
+    const message = { topic: TOPIC, ...options, body: bodyOf(id, trouble), keys: `k${id}`, properties };
     try {
       const { status, brokerName: broker, queueId, queueOffset: offset } = await this.producer
         .send({ ...message, messageGroup: key });

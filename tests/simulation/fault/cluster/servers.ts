@@ -2,6 +2,8 @@
 /** The name server, the controllers and the brokers of a run. Only etcd is imitated. */
 import { type RunningBroker, startBroker } from "../../../../src/broker/broker.ts";
 import type { Operations } from "../../../../src/broker/operations.ts";
+import { amqpServers } from "../../../../src/cli/server/amqp.ts";
+import { grpcServers } from "../../../../src/cli/server/grpc.ts";
 import { mqttServers } from "../../../../src/cli/server/mqtt.ts";
 import { Controller } from "../../../../src/controller/controller.ts";
 import { startNameServer } from "../../../../src/namesrv/name_server.ts";
@@ -21,6 +23,8 @@ import type { World } from "./world.ts";
 
 export const LOG_FILE_BYTES = 32_768;
 export const LOG_RETENTION_HOURS = 72;
+/** Retries begin at the third level, and never reach the last, which outlasts the log. */
+export const DELAY_LEVELS_MS = [1000, 2000, 3000, 15_000, 5000, 5000, 5000, 7 * 86_400_000];
 export const ROOT = { accessKey: "root", secretKey: "simulated-secret" };
 export const CATALOG_KEY = "catalogSet=broker-a";
 const CONTROLLER_PORT = 9878;
@@ -39,9 +43,8 @@ const KEYS = [
   "flushConsumeQueueThoroughInterval=3000",
   "flushCommitLogThoroughInterval=3000",
   "cleanResourceInterval=2000",
-  "cleanFileForciblyEnable=false",
   "autoCreateTopicEnable=false",
-  "messageDelayLevel=1s 2s 3s 15s 5s",
+  `messageDelayLevel=${DELAY_LEVELS_MS.map((ms) => `${ms / 1000}s`).join(" ")}`,
   "flushDiskType=SYNC_FLUSH",
   "tls.server.mode=disabled",
 ];
@@ -132,6 +135,9 @@ export class BrokerMachine extends Machine {
   get #allKeys(): string[] {
     return [
       ...KEYS,
+      ...this.world.has("cluster init") && this.world.servers.brokers.includes(this)
+        ? []
+        : ["cleanFileForciblyEnable=false"],
       ...this.world.features.flatMap(({ keys = [] }) => keys),
       `brokerName=${this.set}`,
       `brokerIP1=${this.ip}`,
@@ -151,7 +157,12 @@ export class BrokerMachine extends Machine {
         configBlackList: blackList,
         files: process.files!,
         clock: process,
-        servers: [(operations) => this.#onOpening(operations), ...mqttServers(settings)],
+        servers: [
+          (operations) => this.#onOpening(operations),
+          ...grpcServers(settings),
+          ...mqttServers(settings),
+          ...amqpServers(settings, import.meta.url),
+        ],
       });
       if (!process.isDead) this.broker = broker;
     } catch (error) {
@@ -190,6 +201,11 @@ export class Servers {
 
   get sets(): string[] {
     return [...new Set(this.brokers.map(({ set }) => set))];
+  }
+
+  /** The brokers whose addresses the applications have. */
+  get brokersOfClients(): BrokerMachine[] {
+    return this.nameServerOfClients === "namesrv" ? this.brokers : this.targets;
   }
 
   get controllers(): Machine[] {

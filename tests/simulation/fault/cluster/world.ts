@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** All that one run consists of: time, network, servers, applications, the operator and the model. */
 import { crc32 } from "node:zlib";
-import type { MemoryFiles } from "../../../harness/memory_files.ts";
+import { MemoryFiles } from "../../../harness/memory_files.ts";
 import { SeededRandom } from "../../../harness/seeded_random.ts";
 import type { Feature } from "./feature.ts";
 import type { Group } from "./group.ts";
@@ -33,7 +33,7 @@ export class World {
   readonly #states = new Map<unknown, unknown>();
 
   constructor(readonly seed: number, readonly features: readonly Feature[]) {
-    this.network = new Network(this.scheduler, this.randomFor("network"));
+    this.network = new Network(this.scheduler, this.randomFor("network"), new MemoryFiles());
     this.servers = new Servers(this);
     this.operator = new Operator(this);
   }

@@ -5,9 +5,13 @@ import { backups } from "./backups.ts";
 import { blame } from "./blame.ts";
 import { catalog } from "./catalog.ts";
 import { compaction } from "./compaction.ts";
+import { deploys } from "./deploys.ts";
 import { lostMinority } from "./lost_minority.ts";
+import { OLD_FILES } from "./old_files.ts";
+import { PROTOCOLS } from "./protocols.ts";
+import { rot } from "./rot.ts";
+import { tiers } from "./tiers.ts";
 import { work } from "./work.ts";
-import { daysAway } from "./days_away.ts";
 import { mirror } from "./mirror.ts";
 import { MQTT } from "./mqtt.ts";
 import { OPERATIONS } from "./operations.ts";
@@ -23,13 +27,17 @@ export const FEATURES: readonly Feature[] = [
   ...LAYOUTS,
   accessControl,
   ...SENDS,
+  ...PROTOCOLS,
   ...GROUPS,
   blame,
   ...FAULTS,
   lostMinority,
   ...MQTT,
   revocations,
-  daysAway,
+  ...OLD_FILES,
+  tiers,
+  rot,
+  deploys,
   ...OPERATIONS,
   pipelines,
   backups,

@@ -5,6 +5,7 @@ import { type Feature, pick } from "../feature.ts";
 import { Producers } from "../producers.ts";
 import type { BrokerMachine } from "../servers.ts";
 import { MAX_FAULT_SECONDS, type World } from "../world.ts";
+import { excuseDeletion } from "./old_files.ts";
 
 const MAX_SKEW_MS = 10_000;
 /** A fault can keep a member from flushing for as long as it lasts. */
@@ -117,14 +118,13 @@ export const FAULTS: Feature[] = [
     });
   }),
   brokerFault("full disks", 0.15, (machine, world, random) => {
-    if (machine.files.isDead) return;
-    const { totalBytes, freeBytes } = machine.files.space("/");
     const percent = pick(random, [95, 100]);
-    machine.files.capacityBytes = Math.ceil((totalBytes - freeBytes) * 100 / percent);
+    machine.files.fill(percent, 0);
+    if (world.has("forced deletion")) excuseDeletion(world, "forced deletion", MAX_FAULT_SECONDS * 1000);
     world.outages.lasts(
       `the disk of ${machine.name} is ${percent} % full`,
       random,
-      () => machine.files.capacityBytes = 2 ** 50,
+      () => machine.files.free(),
     );
   }),
   brokerFault("wrong clocks", 0.1, ({ name }, world, random) => {

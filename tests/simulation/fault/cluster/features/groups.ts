@@ -9,7 +9,7 @@ import { sleep } from "../runtime/process.ts";
 import type { World } from "../world.ts";
 
 /** For `needs`. */
-export const ANY_GROUP = ["pulling", "popping", "ordered", "broadcasting"];
+export const ANY_GROUP = ["pulling", "popping", "ordered", "broadcasting", "grpc", "jms"];
 
 function groupFeature(name: string, mode: Mode, chance: number): Feature {
   return {

@@ -2,7 +2,7 @@
 /** MQTT clients, which connect to any master. */
 import type { SeededRandom } from "../../../../harness/seeded_random.ts";
 import { type Feature, pick } from "../feature.ts";
-import { MQTT_PORT, MqttClient } from "../mqtt_client.ts";
+import { MQTT_PORT, MqttClient } from "../clients/mqtt.ts";
 import { bodyOf, idsText, parseBody } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
 import type { World } from "../world.ts";

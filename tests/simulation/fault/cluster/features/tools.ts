@@ -2,6 +2,7 @@
 /** Once all is consumed, the operator's tools must agree with the model. */
 import { Cluster } from "../../../../../src/admin/cluster.ts";
 import { clusterHealth } from "../../../../../src/admin/checks/cluster_checks.ts";
+import { POLL_MS } from "../clients/grpc.ts";
 import type { Feature } from "../feature.ts";
 import type { Rule } from "../model/model.ts";
 import { connectionOf, Producers, TOPIC } from "../producers.ts";
@@ -83,11 +84,14 @@ export const TOOLS: Feature[] = [{
     if (world.has("mode switches")) await sleep(MOVE_MS);
     await requireLags(world);
     // A loss to the retention stays a problem for a day.
-    if (!world.has("days away") && !world.has("short retention")) await requireHealth(world);
+    if (!["days away", "short retention", "forced deletion"].some((name) => world.has(name))) {
+      await requireHealth(world);
+    }
 
     world.tell("all consumers are killed");
     for (const group of groups) group.kill();
-    await sleep(1000);
+    // A poll that a broker has forwarded outlasts its client, and would take a message and give it back.
+    await sleep(1000 + (world.has("grpc") ? POLL_MS : 0));
     const ids = world.the(Producers).send(Array(random.between(1, 3)).fill({}));
     await sleep(1000);
     const id = ids.find((id) => model.owed(groups[0].readers[0]).includes(id));

@@ -6,6 +6,7 @@ import type { Message } from "./message.ts";
 export const DECISIONS = {
   "time to live": "The producer gave the message a time to live, which has passed.",
   "retention": "The message is older than the retention that the operator set for its topic or its log.",
+  "forced deletion": "The operator lets a broker with a full disk delete messages before they expire.",
   "clean session": "An MQTT client asked for a subscription that ends with its connection.",
   "reset": "The operator agreed to the preview of `offset reset`.",
   "skip": "The operator agreed to the question of `group skip`.",

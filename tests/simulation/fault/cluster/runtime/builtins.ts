@@ -9,6 +9,7 @@ import { SeededRandom } from "../../../../harness/seeded_random.ts";
 import { Server } from "./network.ts";
 import { running } from "./process.ts";
 import { Scheduler } from "./scheduler.ts";
+import { parentPort, Worker } from "./threads.ts";
 
 const require = module.createRequire(import.meta.url);
 const BOOT_ID = "/proc/sys/kernel/random/boot_id";
@@ -72,6 +73,7 @@ const WITHOUT_THREADS = new Map([[zlib.gzip, zlib.gzipSync], [zlib.gunzip, zlib.
 
 const REPLACEMENTS: Record<string, object> = {
   "node:net": net,
+  "node:worker_threads": { Worker, parentPort },
   "node:timers": timers,
   "node:timers/promises": {
     setTimeout: timeoutPromise,

@@ -2,12 +2,16 @@
 /** TCP between simulated processes, behind the part of `node:net` that the product uses. Buffers are unlimited. */
 import { Buffer } from "node:buffer";
 import { EventEmitter } from "node:events";
+import type { MemoryFiles } from "../../../../harness/memory_files.ts";
 import type { SeededRandom } from "../../../../harness/seeded_random.ts";
 import type { Process } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 /** The port that a server gets if it asks for any. */
 export const ANY_PORT = 9876;
+
+/** The directory that stands for object storage. */
+export const BUCKET = "/bucket";
 
 /** One direction of a connection. It keeps the order of its packets. */
 interface Wire {
@@ -20,6 +24,9 @@ interface Wire {
 export class Network {
   /** The longest time that a packet takes. */
   maxLatencyMs = 2;
+  /** The files below `BUCKET`, which all hosts share. */
+  readonly bucket: MemoryFiles;
+  isBucketAway = false;
   readonly servers = new Map<string, Server>();
   readonly sockets = new Set<Socket>();
   /** The addresses of machines without power. */
@@ -28,7 +35,9 @@ export class Network {
   readonly #stalled = new Set<Wire>();
   #lastPort = 32_768;
 
-  constructor(readonly scheduler: Scheduler, readonly random: SeededRandom) {}
+  constructor(readonly scheduler: Scheduler, readonly random: SeededRandom, bucket: MemoryFiles) {
+    this.bucket = bucket;
+  }
 
   /** Holds back the packets that `blocks` selects, as TCP does by sending them again. @returns the repair */
   partition(blocks: (from: string, to: string) => boolean): () => void {
@@ -223,6 +232,14 @@ export class Socket extends EventEmitter {
       this.writable = false;
       this.destroy(systemError(code));
     });
+  }
+
+  unshift(bytes: Buffer): void {
+    this.#unread.unshift([bytes, this.process.scheduler.wallMs]);
+  }
+
+  isPaused(): boolean {
+    return this.#isPaused;
   }
 
   pause(): this {

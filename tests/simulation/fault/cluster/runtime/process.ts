@@ -35,6 +35,7 @@ export class Process implements Clock {
   onDeath: () => void = () => {};
   /** Sees each packet that the process reads, with the true time at which its peer wrote it. */
   onPacket: ((packet: Buffer, sentMs: number) => void) | undefined;
+  readonly #threads: Process[] = [];
   #isKilled = false;
   #waiting: (() => void)[] | undefined;
 
@@ -67,11 +68,21 @@ export class Process implements Clock {
     this.scheduler.after(0, () => this.isDead || callback(), this);
   }
 
+  /** A thread has turns of its own, but freezes and dies with its process. */
+  startThread(): Process {
+    const thread = new Process(this);
+    this.#threads.push(thread);
+    if (this.isDead) thread.kill();
+    return thread;
+  }
+
   freeze(): void {
+    for (const thread of this.#threads) thread.freeze();
     if (!this.isDead) this.#waiting ??= [];
   }
 
   resume(): void {
+    for (const thread of this.#threads) thread.resume();
     const events = this.#waiting ?? [];
     this.#waiting = undefined;
     for (const event of events) this.post(event);
@@ -82,6 +93,7 @@ export class Process implements Clock {
     if (this.#isKilled) return;
     this.#isKilled = true;
     this.#waiting = undefined;
+    for (const thread of this.#threads) thread.kill(isSilent);
     this.network.onDeath(this, isSilent);
     this.onDeath();
   }

@@ -3,6 +3,7 @@
 import { Buffer } from "node:buffer";
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { runAmqpWorker } from "../../../../../src/amqp/worker.ts";
 import type { Clock } from "../../../../../src/base/loop/clock.ts";
 import { systemClock } from "../../../../../src/base/loop/system_clock.ts";
 import { urgentTasks } from "../../../../../src/base/loop/urgent_tasks.ts";
@@ -10,13 +11,16 @@ import { DirectoryObjects } from "../../../../../src/base/objects/directory.ts";
 import { type ByteRange, MissingObjectError } from "../../../../../src/base/objects/object_store.ts";
 import { loadBacklogSetter } from "../../../../../src/base/runtime/backlog.ts";
 import { diskFiles } from "../../../../../src/store/files/disk_files.ts";
+import type { Files } from "../../../../../src/store/files/files.ts";
 import { makeDurableDirectory } from "../../../../../src/store/files/make_directory.ts";
-import { running } from "./process.ts";
+import { BUCKET } from "./network.ts";
+import { running, sleep } from "./process.ts";
+import { Worker } from "./threads.ts";
 
 const SOURCE = new URL("../../../../../src/", import.meta.url);
 /** The code that simulated processes may load on first use. */
 const LOADS_LATE =
-  /^(access|admin|base|broker|mirror|mqtt|store|cli\/(run|server\/mqtt|admin\/(?!cluster\/|probe)))/;
+  /^(access|admin|amqp|base|broker|grpc|mirror|mqtt|proxy|store|cli\/(run|server\/(amqp|grpc|mqtt)|admin\/(?!cluster\/|probe)))/;
 
 export async function prepareProduct(): Promise<void> {
   await loadLateModules();
@@ -24,6 +28,7 @@ export async function prepareProduct(): Promise<void> {
   // The system clock shares one timer among all its periodic tasks.
   systemClock.every = ((periodMs, callback) => running().every(periodMs, callback)) satisfies Clock["every"];
   confineUrgentTasks();
+  Worker.main = runAmqpWorker;
   Object.assign(DirectoryObjects.prototype, objectsInMemory);
   for (const [name, member] of Object.entries(diskFiles)) {
     if (typeof member !== "function") continue;
@@ -58,22 +63,31 @@ async function loadLateModules(): Promise<void> {
   }
 }
 
-/** Keeps a directory of objects, such as `retained/`, on the simulated disk. */
+async function filesOf({ name }: DirectoryObjects): Promise<Files> {
+  const { files, network, random } = running();
+  if (!name.startsWith(BUCKET)) return files!;
+  await sleep(random.between(1, 30));
+  if (network.isBucketAway) throw new Error(`${name} can't be reached`);
+  return network.bucket;
+}
+
+/** Keeps a directory of objects, such as `retained/`, on a simulated disk. */
 const objectsInMemory = {
   async put(this: DirectoryObjects, key: string, content: Uint8Array): Promise<void> {
     const path = join(this.name, key);
-    makeDurableDirectory(running().files!, dirname(path));
-    running().files!.replace(path, content);
+    const files = await filesOf(this);
+    makeDurableDirectory(files, dirname(path));
+    files.replace(path, content);
   },
   async get(this: DirectoryObjects, key: string, range?: ByteRange): Promise<Buffer> {
     const path = join(this.name, key);
-    const files = running().files!;
+    const files = await filesOf(this);
     if (files.stat(path) === undefined) throw new MissingObjectError(`${path} does not exist`);
     const content = files.read(path);
     return Buffer.from(range ? content.subarray(range.position, range.position + range.bytes) : content);
   },
   async list(this: DirectoryObjects, folder: string, namePrefix = ""): Promise<string[]> {
-    const files = running().files!;
+    const files = await filesOf(this);
     const directory = join(this.name, folder);
     return files.list(directory).filter((name) =>
       name.startsWith(namePrefix) && !name.endsWith(".tmp") &&
@@ -81,6 +95,6 @@ const objectsInMemory = {
     );
   },
   async remove(this: DirectoryObjects, key: string): Promise<void> {
-    running().files!.remove(join(this.name, key));
+    (await filesOf(this)).remove(join(this.name, key));
   },
 };

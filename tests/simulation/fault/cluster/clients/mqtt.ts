@@ -2,11 +2,11 @@
 /** An MQTT 5 client with QoS 1. Whenever its connection ends or falls silent, it tries a random broker. */
 import { Buffer } from "node:buffer";
 import { generate, type IConnectPacket, type Packet, parser } from "mqtt-packet";
-import { pick } from "./feature.ts";
-import type { Socket } from "./runtime/network.ts";
-import type { Process } from "./runtime/process.ts";
-import { type BrokerMachine, ROOT } from "./servers.ts";
-import type { World } from "./world.ts";
+import { pick } from "../feature.ts";
+import type { Socket } from "../runtime/network.ts";
+import type { Process } from "../runtime/process.ts";
+import { type BrokerMachine, ROOT } from "../servers.ts";
+import type { World } from "../world.ts";
 
 export const MQTT_PORT = 1883;
 const VERSION = { protocolVersion: 5 } as const;
