@@ -27,6 +27,7 @@ import { LiteTopics } from "./lite/lite_topics.ts";
 import type { MemberBrokerOptions } from "./replication/controlled/start.ts";
 import { Mirrors } from "./mirror/mirrors.ts";
 import { openOffsets } from "./offsets/open.ts";
+import { keepQueuesReadable } from "./offsets/read_queues.ts";
 import { openPop } from "./pop/open.ts";
 import { openPull } from "./pull/open.ts";
 import { openRegistration } from "./registration/open.ts";
@@ -243,6 +244,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     { topics, route, filterOf: clients.wanted.ownFilterOf },
     hold,
   );
+  keepQueuesReadable(context, { store, topics, offsets });
   const dedup = openDedup(context, { store, topics, deletedTopics }, options.recentMessages);
   const fastStore = dedup.screen(fastIntakeOf({ store, durability, putTimes, clock, requireMembers }));
   const diagnostics = openDiagnostics({

@@ -70,6 +70,8 @@ export class Topics {
   readonly recentChanges = new RecentChanges();
   /** False for a topic that only the catalog creates. */
   mayCreateForSend = (_topic: string) => true;
+  /** Amends what `update` is about to make of an existing topic. */
+  beforeUpdate = (config: TopicConfig, _current: TopicConfig) => config;
   readonly #file: TopicsFile;
   readonly #clock: Clock;
   readonly #maxAutoCreated: number;
@@ -157,14 +159,18 @@ export class Topics {
    */
   update(...requested: readonly TopicConfig[]): void {
     const changed: TopicConfig[] = [];
-    for (const { catalogId: _id, closedPerm: _perm, purgedBeforeMs: _ms, ...wanted } of requested) {
+    for (
+      const { catalogId: _id, closedPerm: _perm, wantedReadQueueNums: _count, purgedBeforeMs: _ms, ...wanted }
+        of requested
+    ) {
       const current = this.#table.get(wanted.topicName);
       const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
       // Without a catalog, an update is the way to open a topic that one has closed.
       const { closedPerm: _, ...listed } = brokerMembersOf(current);
       const config = { ...wanted, attributes, ...listed };
       requireFitAttributes(config, wanted.attributes);
-      if (current === undefined || !isSame(current, config)) changed.push(config);
+      const amended = current === undefined ? config : this.beforeUpdate(config, current);
+      if (current === undefined || !isSame(current, amended)) changed.push(amended);
     }
     this.#put(changed);
   }
@@ -421,6 +427,7 @@ export function closedError(topic: string): ResponseError {
 function isSame(a: TopicConfig, b: TopicConfig): boolean {
   return a.readQueueNums === b.readQueueNums && a.writeQueueNums === b.writeQueueNums && a.perm === b.perm &&
     a.topicFilterType === b.topicFilterType && a.topicSysFlag === b.topicSysFlag && a.order === b.order &&
+    a.wantedReadQueueNums === b.wantedReadQueueNums &&
     a.catalogId === b.catalogId && a.closedPerm === b.closedPerm && a.purgedBeforeMs === b.purgedBeforeMs &&
     a.attributes.size === b.attributes.size &&
     [...a.attributes].every(([name, value]) => b.attributes.get(name) === value);

@@ -178,8 +178,12 @@ function update(view: View): Change {
           dedupWarning(view, change),
           messages > 0 &&
           t(
-            `${groups.join(", ")} will miss ${plural(messages, "message")} in the removed queues.`,
-            `${groups.join("、")} 将无法消费被移除队列中的 ${count(messages)} 条消息。`,
+            `${groups.join(", ")} must still consume ${
+              plural(messages, "message")
+            } in the removed queues, which only rmq 0.4.0 and later keep readable.`,
+            `${groups.join("、")} 尚未消费被移除队列中的 ${
+              count(messages)
+            } 条消息；仅 rmq 0.4.0 及以上版本会保持这些队列可读。`,
           ),
           atRisk > 0 &&
           t(
@@ -188,8 +192,8 @@ function update(view: View): Change {
           ),
           change.brokers.some(({ after }) => after.writeQueueNums > after.readQueueNums) &&
           t(
-            "With more write queues than read queues, some messages are not consumed.",
-            "写队列多于读队列时，部分消息不会被消费。",
+            "With more write queues than read queues, Apache brokers leave some messages unread.",
+            "写队列多于读队列时，Apache Broker 上的部分消息不会被消费。",
           ),
         ],
         nameToType: messages > 0 || atRisk > 0 ? topic : undefined,

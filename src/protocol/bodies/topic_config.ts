@@ -19,6 +19,8 @@ export interface TopicConfig {
   readonly catalogId?: string;
   /** Only in rmq: set while the topic is closed, to the permission that it had. `perm` is then 0. */
   readonly closedPerm?: number;
+  /** Only in rmq: set while `readQueueNums` is higher than was asked for, because of unconsumed messages. */
+  readonly wantedReadQueueNums?: number;
   /** Only in rmq: the set has purged the messages that it stored before this time. */
   readonly purgedBeforeMs?: number;
 }
@@ -116,15 +118,16 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
   return { ...config, ...brokerMembersOf(object) };
 }
 
-type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs";
+type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs" | "wantedReadQueueNums";
 
 /** The members that the broker sets, and that no update of the topic may name. */
 export function brokerMembersOf(
-  { catalogId, closedPerm, purgedBeforeMs }: Partial<Record<BrokerMember, unknown>> = {},
+  { catalogId, closedPerm, purgedBeforeMs, wantedReadQueueNums }: Partial<Record<BrokerMember, unknown>> = {},
 ): Pick<TopicConfig, BrokerMember> {
   return {
     ...typeof catalogId === "string" && { catalogId, ...typeof closedPerm === "number" && { closedPerm } },
     ...typeof purgedBeforeMs === "number" && { purgedBeforeMs },
+    ...typeof wantedReadQueueNums === "number" && { wantedReadQueueNums },
   };
 }
 

@@ -91,7 +91,7 @@ fault("a popping group fails every message", FAILING, async (site, isHealthy) =>
   );
 });
 
-fault("a topic has fewer read queues than write queues", {
+fault("a topic has no read queue", {
   codes: ["groupStranded"],
   cause: /billing:? can't reach 2 messages of orders, which has too few read queues/,
   remedy: /`rmq topic update orders --read-queues N`/,
@@ -101,7 +101,7 @@ fault("a topic has fewer read queues than write queues", {
   await site.topic("orders");
   await site.absentGroup("billing", "orders");
   await isHealthy();
-  await site.rmq.run(["topic", "update", "orders", "--write-queues", "2"]);
+  await site.rmq.run(["topic", "update", "orders", "--write-queues", "2", "--read-queues", "0"]);
   for (const body of ["a", "b"]) await site.rmq.ok("message", "send", "orders", body, "--queue", "1");
   assert.match(
     await site.rmq.ok("group", "show", "billing"),

@@ -89,8 +89,8 @@ const create = adminCommand({
 const update = adminCommand({
   name: "update",
   summary: "Change selected settings of a topic",
-  help: "To remove queues safely, lower --write-queues first, then --read-queues once their messages are " +
-    "consumed. Asks to confirm if unconsumed messages would become unreadable, or if a retention gets shorter.",
+  help: "A removed queue stays readable until its messages are consumed, except on Apache brokers. Asks to " +
+    "confirm if it has such messages, or if a retention gets shorter.",
   operands: [topicOperand],
   options: {
     ...brokerOptions,
