@@ -16,6 +16,9 @@ import { type OpenedParts, openParts, type PartsOptions } from "./open_parts.ts"
 import { openOperations } from "./operations.ts";
 import { runtimeInfoOf } from "./parts.ts";
 import { startReopeningSlave } from "./replication/classic/reopening_slave.ts";
+import { OtherMembers } from "./repair/members.ts";
+import { openRepair } from "./repair/open.ts";
+import { tableFileHandlers, TableRepair } from "./repair/table_repair.ts";
 import { openServers, type ServerOptions } from "./servers.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -25,6 +28,8 @@ export interface BrokerOptions extends ServerOptions, PartsOptions {
   settings: () => BrokerSettings;
   /** Lets the counts outlive the broker, as a port may. */
   acceptCounts?: AcceptCounts;
+  /** The tables that earlier attempts of this start have fetched from another member. */
+  repairedTables?: readonly string[];
   files?: Files;
   clock?: Clock;
   /** Set for each opening of a classic slave. */
@@ -67,6 +72,7 @@ export async function startBroker(options: BrokerOptions): Promise<RunningBroker
     stopping ??= runBackwards(steps);
     return stopping;
   };
+  let tables: TableRepair | undefined;
   try {
     const context = await openContext({
       settings,
@@ -76,18 +82,29 @@ export async function startBroker(options: BrokerOptions): Promise<RunningBroker
       reopen: options.reopen,
       onStop: (step) => void steps.push(step),
     });
-    return { ...await serve(await openParts(context, options), options), stop };
+    const members = new OtherMembers(context);
+    tables = new TableRepair(context, members, options.repairedTables);
+    const parts = await openParts({ ...context, repair: { members, tables } }, options);
+    members.hasSlaves = () => parts.knownSlaves.addresses.length > 0;
+    return { ...await serve(parts, options), stop };
   } catch (error) {
+    await tables?.onFailure(error);
     await stop().catch(() => {});
-    throw error;
+    const repaired = tables?.write() ?? [];
+    // A member is master in an epoch only once, so it asks the controller before it opens again.
+    if (repaired.length === 0 || (settings().controllerMode && settings().brokerRole !== "SLAVE")) {
+      throw error;
+    }
+    return await startBroker({ ...options, repairedTables: [...options.repairedTables ?? [], ...repaired] });
   }
 }
 
 /** Listens, registers and starts the background services. */
 async function serve(parts: OpenedParts, options: BrokerOptions) {
   const { onStop, replicaSet, acting, delay, timers, transactions, pop, brokerName: name } = parts;
+  const repairMetrics = openRepair(parts, parts.store);
   const operations = openOperations(parts);
-  const dispatch = brokerDispatch(parts, operations);
+  const dispatch = brokerDispatch(parts, operations, tableFileHandlers(parts));
   parts.protect(dispatch);
   parts.catalog?.serve(dispatch);
   replicaSet.serve(dispatch);
@@ -109,7 +126,7 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
     address: parts.address,
     dispatch,
     accessMetrics: [...parts.accessMetrics, ...parts.membership?.metrics ?? [], ...parts.dedup.metrics],
-    healthMetrics: [...healthMetrics(parts.health, parts), ...parts.mirrors.metrics],
+    healthMetrics: [...healthMetrics(parts.health, parts), ...parts.mirrors.metrics, ...repairMetrics],
     unreadiness: () => parts.health.obstacle?.text,
     runtimeInfo: () => runtimeInfoOf(parts),
     otherMasterCount: () => replicaSet.otherMasterCount,

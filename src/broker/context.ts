@@ -17,6 +17,8 @@ import { hostAddress, preferred } from "../remoting/host_address.ts";
 import type { Handler } from "../remoting/request.ts";
 import type { SocketConnection } from "../remoting/socket_connection.ts";
 import type { Files } from "../store/files/files.ts";
+import type { MessageStore } from "../store/message_store.ts";
+import type { Replicas } from "../store/repair/log_repair.ts";
 
 interface PortReport {
   connected?: () => Iterable<Connected>;
@@ -74,6 +76,11 @@ export interface BrokerContext {
   readonly mqttMaster: { readonly client: DelegatingClient; answer?: Handler };
   /** The open ports, by protocol name in lower case. */
   readonly protocols: Map<string, ProtocolReport>;
+  /** Lets the store and the tables be repaired from other members while they open. */
+  readonly repair?: {
+    readonly members: Replicas;
+    readonly tables: { onStoreOpen(store: MessageStore): Promise<void> };
+  };
   /** Adds a step to the broker's stop. Steps run in reverse order, also after a failed start. */
   readonly onStop: (step: () => unknown) => void;
   /** Stops a classic slave, and opens it again. */

@@ -54,9 +54,15 @@ import { onSlave } from "./replication/slave_requests.ts";
 import { adminTopicHandlers } from "./topics/admin_topic.ts";
 import { endTransactionHandlers } from "./transactions/end_transaction.ts";
 import { unsupportedRequestHandlers } from "./unsupported_requests.ts";
+import { logBytesHandlers } from "./repair/members.ts";
 import { retainedHandlers } from "./replication/tables/retained_copy.ts";
 
-export function brokerDispatch(parts: BrokerParts, operations = openOperations(parts)): Dispatch {
+/** @param ofFiles handlers that read the store's directory itself */
+export function brokerDispatch(
+  parts: BrokerParts,
+  operations = openOperations(parts),
+  ofFiles: [number, Handler][] = [],
+): Dispatch {
   const { brokerRole } = parts.settings();
   const handlers = new Map<number, Handler>([
     ...messageHandlers(parts, operations),
@@ -65,6 +71,8 @@ export function brokerDispatch(parts: BrokerParts, operations = openOperations(p
     ...minBrokerIdHandlers((minBrokerId) => parts.replicaSet.minBrokerIdChanged(minBrokerId)),
     ...haInfoHandlers(parts.haInfo),
     ...retainedHandlers(parts.store),
+    ...logBytesHandlers(parts.store),
+    ...ofFiles,
     ...unsupportedRequestHandlers(),
   ]);
   if (parts.settings().multiDispatch) serveChildren(handlers);

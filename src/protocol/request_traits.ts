@@ -231,6 +231,8 @@ const ROWS: Record<RequestName, readonly [BodyKind, SlaveAnswer, Changes, SavedF
   LIST_WAITING_MESSAGES:                    ["none",      "handler",                "nothing", "nothing"],
   FIND_JMS_HOLDERS:                         ["json",      "handler",                "nothing", "nothing"],
   FIND_TRACE_EVENTS:                        ["none",      "handler",                "nothing", "nothing"],
+  GET_LOG_BYTES:                            ["none",      "handler",                "nothing", "nothing"],
+  GET_TABLE_FILE:                           ["none",      "handler",                "nothing", "nothing"],
   GET_RETAINED_SEGMENTS:                    ["none",      "handler",                "nothing", "nothing"],
   DECIDE_ABANDONED:                         ["jsonTable", "masterOnly",             "nothing", "nothing"],
   GET_RESET_EFFECT:                         ["jsonTable", "handler",                "nothing", "nothing"],

@@ -13,6 +13,7 @@ export async function closeStore(
   cut: () => LogCut | undefined,
 ): Promise<void> {
   parts.refusal.refuse("SHUT_DOWN", "the store is shut down", false);
+  parts.repairs.stop();
   // Running tasks may be waiting for a flush.
   parts.flusher.onClosing();
   await parts.tiers?.close();

@@ -18,6 +18,7 @@ import type { CurrentRefusal } from "./log/refusal.ts";
 import type { QueueTableOptions } from "./queues/queue_table.ts";
 import type { LogCut } from "./recovery/log_cut.ts";
 import { reopenQueues } from "./recovery/reopen_queues.ts";
+import { openRepairing } from "./repair/start_repair.ts";
 import type { StoreOptions } from "./store_options.ts";
 import { type QueueRestartListener, StoreParts } from "./store_parts.ts";
 import { StoreReads } from "./store_reads.ts";
@@ -52,7 +53,10 @@ export class MessageStore extends StoreReads {
     let isBatched: QueueTableOptions["isBatched"] | undefined;
     try {
       isBatched = options.queueKinds?.() ?? (() => undefined);
-      return new MessageStore(new StoreParts(options, directory, isBatched, openTiers));
+      const kindOf = isBatched;
+      return new MessageStore(
+        await openRepairing(options, () => new StoreParts(options, directory, kindOf, openTiers)),
+      );
     } catch (error) {
       // A StoreCorruptError leaves the files unchanged.
       const isUntouched = isBatched === undefined ||

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Opens and recovers a store's log, queues and index. */
+import { messageOf } from "../base/message_of.ts";
 import { Checkpoint } from "./checkpoint/checkpoint.ts";
 import { queuePaths, readCleanStop, savedQueues, statesAtStop } from "./checkpoint/clean_stop.ts";
 import { DurableMarkFile, readDurableMarks } from "./checkpoint/durable_mark.ts";
 import type { StoreDirectory } from "./checkpoint/store_directory.ts";
 import { DeletedFiles } from "./files/deleted_files.ts";
+import { isMediumError } from "./files/files.ts";
 import { allLogDirectories, spreadOf } from "./files/log_directories.ts";
 import { OpenFiles } from "./files/open_files.ts";
 import { SegmentFiles } from "./files/segment_files.ts";
@@ -12,6 +14,7 @@ import { MessageIndex } from "./index/message_index.ts";
 import type { AnyQueue } from "./queues/any_queue.ts";
 import { QueueTable, type QueueTableOptions } from "./queues/queue_table.ts";
 import { RebuildNote } from "./queues/rebuild_note.ts";
+import { LogDamageError } from "./read/damage_guard.ts";
 import { recover, type RecoveryResult } from "./recovery/recovery.ts";
 import type { StoreOptions } from "./store_options.ts";
 
@@ -53,7 +56,16 @@ export function openFiles(opening: StoreOpening): OpenedFiles {
     const segments = openLog(opening, open);
     const queues = openQueues(opening, open, deletedFiles);
     if (options.messageIndex) index = openIndex(opening, checkpoint);
+    segments.onReadError = (cause, startOffset, bytes) => {
+      if (!isMediumError(cause)) return;
+      const [range, file] = [
+        { startOffset, endOffset: startOffset + bytes },
+        segments.path(segments.startOf(startOffset)),
+      ];
+      throw new LogDamageError(range, file, messageOf(cause), { cause });
+    };
     const recovered = recoverAll(opening, { segments, queues, index, checkpoint, markFile, rebuildNote });
+    segments.onReadError = undefined;
     checkpoint.fitLog(recovered.endOffset);
     directory.clearDoubt();
     index?.cutAt(recovered.endOffset);

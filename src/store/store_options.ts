@@ -5,6 +5,7 @@ import type { DiskLimits } from "./cleaning/disk_space.ts";
 import type { Files } from "./files/files.ts";
 import type { FlushOptions } from "./log/log_flusher.ts";
 import type { ReadOptions } from "./read/queue_reader.ts";
+import type { Replicas } from "./repair/log_repair.ts";
 import type { TierSettings } from "./tiers/open.ts";
 
 export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, ReadOptions {
@@ -15,6 +16,8 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   isImporting?: boolean;
   commitLogDirectory: string;
   commitLogFileBytes: number;
+  /** Where damaged parts of the log are fetched. */
+  replicas?: Replicas | undefined;
   /** Undefined without tiered storage. */
   tiers?: TierSettings | undefined;
   /** Memory for messages read from the local tier. */

@@ -31,6 +31,7 @@ import type { AnyQueue } from "./queues/any_queue.ts";
 import type { QueueTable, QueueTableOptions } from "./queues/queue_table.ts";
 import { MessageLookup } from "./read/message_lookup.ts";
 import { QueueReader } from "./read/queue_reader.ts";
+import { Repairs } from "./repair/repairs.ts";
 import { Retention, type StoredQueues } from "./retention/retention.ts";
 import type { StoreOptions } from "./store_options.ts";
 import { localTierOf } from "./tier_choice.ts";
@@ -56,6 +57,7 @@ export class StoreParts {
   readonly dispatcher: Dispatcher;
   readonly flusher: LogFlusher;
   readonly reader: QueueReader;
+  readonly repairs: Repairs;
   readonly lookup: MessageLookup;
   readonly copy: LogCopy;
   readonly replica: ReplicaAppender;
@@ -110,7 +112,8 @@ export class StoreParts {
         this.onQueueRestart?.(queue);
       },
     });
-    this.reader = new QueueReader(this.log, options);
+    this.repairs = this.#openRepairs();
+    this.reader = new QueueReader(this.log, options, this.repairs);
     const { clock, flushMode, delayLevelsMs, multiDispatch } = options;
     const shared = {
       clock,
@@ -213,6 +216,28 @@ export class StoreParts {
     }, this.queues.look());
   }
 
+  #openRepairs(): Repairs {
+    const { clock, replicas, delayLevelsMs, appendRecordCrc } = this.options;
+    const { segments } = this.opened;
+    return new Repairs({
+      clock,
+      replicas,
+      delayLevelsMs,
+      segments,
+      fileBytes: segments.fileBytes,
+      checksRecordCrc: appendRecordCrc,
+      end: this.dispatcher,
+      dirty: this.dirtyQueues,
+      writtenOffset: () => this.log.writtenOffset,
+      forgetCached: () => this.reader.forgetCached(),
+      // The system reports a lost write only once, so only the flusher may sync the log.
+      sync: (offset) => {
+        this.log.markRepaired(offset);
+        this.flusher.request();
+      },
+    });
+  }
+
   #tiersFrom(open: TiersFactory): Tiers {
     const { options, log, queues, reader, lookup } = this;
     return open({
@@ -273,7 +298,9 @@ export class StoreParts {
     limits: GetLimits,
   ): GetResult | Promise<GetResult> {
     const queue = this.queues.get(topic, queueId);
-    if (queue !== undefined) return (this.tiers ?? this.reader).get(queue, offset, limits);
+    if (queue !== undefined) {
+      return this.repairs.patiently(() => (this.tiers ?? this.reader).get(queue, offset, limits));
+    }
     return {
       status: "NO_MATCHED_LOGIC_QUEUE",
       nextBeginOffset: 0,

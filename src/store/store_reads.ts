@@ -4,6 +4,7 @@ import type { MessageRecord } from "../protocol/message/record.ts";
 import type { CompactedTopics } from "./compaction/compacted_topics.ts";
 import type { QueueEntry, TimeBoundary } from "./queues/queue_entry.ts";
 import type { KeyQueryResult } from "./read/message_lookup.ts";
+import type { Repairs } from "./repair/repairs.ts";
 import type { Retention } from "./retention/retention.ts";
 import type { Tiers } from "./tiers/open.ts";
 import type { GetLimits, GetResult } from "./types.ts";
@@ -12,12 +13,14 @@ import type { StoreParts } from "./store_parts.ts";
 export class StoreReads {
   readonly compacted: CompactedTopics;
   readonly retention: Retention;
+  readonly repairs: Repairs;
   readonly #parts: StoreParts;
 
   protected constructor(parts: StoreParts) {
     this.#parts = parts;
     this.compacted = parts.compacted;
     this.retention = parts.retention;
+    this.repairs = parts.repairs;
   }
 
   /** Undefined without tiered storage, until a topic is kept for longer than the log. */
@@ -60,8 +63,8 @@ export class StoreReads {
   }
 
   /** See `MessageLookup.readMessage`. */
-  readMessage(physicalOffset: number): MessageRecord | undefined {
-    return this.#parts.lookup.readMessage(physicalOffset) ?? this.tiers?.readMessage(physicalOffset);
+  readMessage(physicalOffset: number, bytes?: number): MessageRecord | undefined {
+    return this.#parts.lookup.readMessage(physicalOffset, bytes) ?? this.tiers?.readMessage(physicalOffset);
   }
 
   /** See `MessageLookup.readAppendedMessage`. */
@@ -79,7 +82,7 @@ export class StoreReads {
     physicalOffset: number,
     bytes: number,
   ): MessageRecord | undefined | Promise<MessageRecord | undefined> {
-    return this.#parts.lookup.fetchMessage(physicalOffset, bytes);
+    return this.repairs.patiently(() => this.#parts.lookup.fetchMessage(physicalOffset, bytes));
   }
 
   /** See `MessageLookup.queueEntry`. */

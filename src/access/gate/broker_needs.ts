@@ -287,6 +287,8 @@ function clusterNeeds(cluster: string): NeedsByName {
     GET_TIMER_CHECK_POINT: get,
     GET_TIMER_METRICS: get,
     GET_RETAINED_SEGMENTS: () => [SUPER_USER],
+    GET_LOG_BYTES: () => [SUPER_USER],
+    GET_TABLE_FILE: () => [SUPER_USER],
     GET_QUOTAS: (fields) => fields[KNOWN_VERSION_FIELD] === undefined ? list(fields) : get(),
     UPDATE_QUOTA: alwaysSuperUser,
     ASK_CATALOG: alwaysSuperUser,

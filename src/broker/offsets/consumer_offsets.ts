@@ -512,10 +512,10 @@ export class ConsumerOffsets {
     return { dataVersion, lmqOffsetTable: this.#lightEntries(), offsetTable };
   }
 
-  /** Makes all earlier commits durable. @throws on an I/O error */
-  async flush(): Promise<void> {
+  /** Makes all earlier commits durable. @param compacts in the table, not its journal @throws on an I/O error */
+  async flush(compacts = false): Promise<void> {
     while (this.#writing !== undefined) await this.#writing.catch(() => {});
-    await this.#write(false);
+    await this.#write(compacts);
   }
 
   /** Completes Apache's file and stops the periodic flush. @throws if the write fails */

@@ -4,14 +4,15 @@
  * delay level, all timed messages or all transaction checks forever.
  *
  * A record is skipped only after repeated medium errors over a long time, while the disk still accepts
- * writes. Errors that may be transient are waited out. Each skip is first recorded durably in
- * `rmq/unreadable.json`.
+ * writes and no other member has a copy. Errors that may be transient are waited out. Each skip is first
+ * recorded durably in `rmq/unreadable.json`.
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { type Files, isMediumError } from "../../store/files/files.ts";
 import { ENTRY_BYTES } from "../../store/queues/consume_queue.ts";
+import { RepairPendingError } from "../../store/read/damage_guard.ts";
 import { JsonFile } from "./json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
@@ -100,7 +101,7 @@ export class PlaceWatch {
 
   /** Reports a failed read. True means that it was recorded as unreadable and the reader should skip it. */
   givesUp(place: UnreadablePlace, error: unknown): boolean {
-    if (!isMediumError(error)) return false;
+    if (!isMediumError(error) || error instanceof RepairPendingError) return false;
     const { of, at, what, consequence } = place;
     const key = `${at}@${of}`;
     const nowMs = this.#clock.monotonicMs();

@@ -34,7 +34,14 @@ export async function openStoreAndTopics(
   const { files, clock, directory, settings, onStop } = context;
   const inMemoryBytes = usableMemory().totalBytes * settings().inMemoryPercent / 100;
   const maxOpenFiles = Math.min(MAX_OPEN_FILES, descriptorsFor(STORE_SHARE));
-  const options = { ...settings(), files, clock, maxOpenFiles, inMemoryBytes };
+  const options = {
+    ...settings(),
+    files,
+    clock,
+    maxOpenFiles,
+    inMemoryBytes,
+    replicas: context.repair?.members,
+  };
   for (const name of LIVE_SETTINGS) Object.defineProperty(options, name, { get: () => settings()[name] });
   const { store, topics } = await openStore(
     options,
@@ -44,6 +51,7 @@ export async function openStoreAndTopics(
   onStop(() => store.close(isRecovered));
   makeDurableDirectory(files, directory);
   onStop(() => topics.close());
+  await context.repair?.tables.onStoreOpen(store);
   followCompaction(store.compacted, topics);
   warnOfUnknownTopics(store.topics(), topics, join(directory, "topics.json"), context.isSlave);
   return {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { join, resolve } from "node:path";
 import { area, fixed, ignored, ignoredKey, key } from "../key.ts";
-import { bytes, count, flag, int, oneOf, path, text } from "../kinds.ts";
+import { bytes, count, flag, int, long, oneOf, path, text } from "../kinds.ts";
 import { NO_ROCKSDB } from "./rocksdb.ts";
 
 export const storePathArea = area("Directories", {
@@ -54,6 +54,12 @@ export const logArea = area("Commit log", {
   mappedFileSizeCommitLog: key(bytes(4096), 1073741824).as("commitLogFileBytes")
     .doc("Size of a commit log file; must fit the largest message. Don't change it for an existing store."),
   checkCRCOnRecover: key(flag(), true).as("checkCrcOnRecover").doc("Verify body checksums during recovery."),
+  scrubBytesPerSecond: key(bytes(), 4194304, { live: true }).as("scrubBytesPerSecond")
+    .doc(
+      "How fast the broker reads its log to [find damage](../on-call/damaged-store.md). 0 turns that off.",
+    ),
+  scrubIntervalMs: key(long("ms", 1), 86400000).as("scrubIntervalMs")
+    .doc("The pause between two scrubs of the whole log."),
   ...ignored(`checkCommitLogOffsetOnRecover=false`),
   ...ignored(`
     maxRecoveryCommitlogFiles=30  commitLogRecoverMaxNum=10  enableAcceleratedRecovery=false

@@ -64,6 +64,12 @@ export const retainedRequest = header({
   bytes: optional(int),
 });
 
+/** GET_LOG_BYTES, only in rmq: a range of the log, as it is on the disk. */
+export const logBytesRequest = header({ offset: long, bytes: int });
+
+/** GET_TABLE_FILE, only in rmq: a file of the store's `config`, compressed with gzip. */
+export const tableFileRequest = header({ name: text });
+
 /** Added by a slave to GET_ALL_TOPIC_CONFIG and GET_ALL_SUBSCRIPTIONGROUP_CONFIG, to get only what has changed. */
 export const tableChangesRequest = header({
   /** From the answer that the slave has last adopted. Any other text asks for a first cursor. */

@@ -25,6 +25,7 @@ import {
   statSync,
   unlink,
   unlinkSync,
+  utimesSync,
   writeSync,
 } from "node:fs";
 import { dirname } from "node:path";
@@ -101,6 +102,10 @@ export const diskFiles: Files = {
       closeSync(fd);
     }
     this.replaceBy(path, temporary, backup);
+  },
+
+  setModified(path, modifiedMs) {
+    utimesSync(path, new Date(modifiedMs), new Date(modifiedMs));
   },
 
   replaceBy(path, file, backup) {

@@ -28,6 +28,8 @@ export interface Files {
   /** Like `replace`, by renaming `file`, whose content must be durable. */
   replaceBy(path: string, file: string, backup?: string): void;
   rename(from: string, to: string): void;
+  /** Sets the time from which a log file's retention counts. */
+  setModified(path: string, modifiedMs: number): void;
   /** Ignores a missing file. */
   remove(path: string): void;
   /** For large files, whose cached pages take long to free. */

@@ -14,6 +14,8 @@ const logger = getLogger(["rmq", "store"]);
 
 export { SEGMENT_NAME };
 const REWRITE_BYTES = 4 << 20;
+/** A bad sector makes its whole page unreadable, until the whole page is written. */
+export const PAGE_BYTES = 4096;
 
 export interface SegmentFilesOptions {
   directory: string;
@@ -52,6 +54,8 @@ let lastPath = { home: "", startOffset: -1, path: "" };
 export class SegmentFiles {
   readonly directory: string;
   readonly fileBytes: number;
+  /** Hears of each read that fails, and may throw another error instead. */
+  onReadError: ((error: unknown, offset: number, bytes: number) => void) | undefined;
   #files: Files;
   #open: OpenFiles;
   /** Start of the first file; files follow at every `fileBytes`. */
@@ -219,6 +223,16 @@ export class SegmentFiles {
     this.file(offset).writeAt(source, offset - start);
   }
 
+  /** Replaces damaged bytes within one file, without postponing the file's expiry. Durable after `sync`. */
+  overwrite(source: Uint8Array, offset: number): void {
+    const path = this.path(this.startOf(offset));
+    const stat = this.has(offset) ? this.#files.stat(path) : undefined;
+    if (stat === undefined) throw new Error(`${path} has been deleted`);
+    if (stat.sizeBytes < this.fileBytes) this.file(offset).truncate(this.fileBytes);
+    this.write(source, offset);
+    this.#files.setModified(path, stat.modifiedMs);
+  }
+
   /** Writes across files, creating them as needed. Adds their start offsets to `unsynced`. */
   writeOn(source: Uint8Array, offset: number, unsynced: SmallSet<number>): void {
     for (let from = 0; from < source.length;) {
@@ -247,7 +261,12 @@ export class SegmentFiles {
   /** Reads bytes that lie within one file. @returns how many there were */
   read(target: Uint8Array, offset: number): number {
     if (!this.has(offset)) return 0;
-    return this.file(offset).readAt(target, offset % this.fileBytes);
+    try {
+      return this.file(offset).readAt(target, offset % this.fileBytes);
+    } catch (error) {
+      this.onReadError?.(error, offset, target.length);
+      throw error;
+    }
   }
 
   /** Like `read`, but only as far as the page cache is known to have the bytes. */
@@ -257,6 +276,16 @@ export class SegmentFiles {
   }
 
   async readAsync(target: Uint8Array, offset: number): Promise<number> {
+    try {
+      return await this.probe(target, offset);
+    } catch (error) {
+      this.onReadError?.(error, offset, target.length);
+      throw error;
+    }
+  }
+
+  /** Like `readAsync`, without `onReadError`. */
+  async probe(target: Uint8Array, offset: number): Promise<number> {
     if (!this.has(offset)) return 0;
     return await this.#open.readAsync(this.path(this.startOf(offset)), target, offset % this.fileBytes);
   }
@@ -453,4 +482,10 @@ export function removeSegmentFiles(files: Files, directory: string): void {
   for (const name of files.list(directory).filter((name) => SEGMENT_NAME.test(name))) {
     if (files.stat(join(directory, name))?.kind === "file") files.remove(join(directory, name));
   }
+}
+
+/** The end of the page that holds `offset`, or of its file. */
+export function pageEnd(offset: number, fileBytes: number): number {
+  const position = offset % fileBytes;
+  return offset + Math.min(PAGE_BYTES - position % PAGE_BYTES, fileBytes - position);
 }

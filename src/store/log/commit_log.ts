@@ -49,6 +49,8 @@ export class CommitLog {
   #isToBeCut = false;
   /** Whether a truncation may not be durable yet. */
   #isCut = false;
+  /** Offsets in flushed files that a repair has written to. */
+  readonly #repaired: number[] = [];
   #flushedOffset: number;
   #hasFailedSync = false;
   #place: RecordPlace = { queueOffset: 0, physicalOffset: 0, storeTimestampMs: 0 };
@@ -242,9 +244,17 @@ export class CommitLog {
 
   /** Syncs up to `endOffset`. After a failure the state of that data is unknown. */
   async sync(endOffset: number): Promise<void> {
+    for (; this.#repaired.length > 0; this.#repaired.shift()) {
+      if (this.#segments.has(this.#repaired[0])) await this.#segments.sync(this.#repaired[0]);
+    }
     for (let offset = this.#flushedOffset; offset < endOffset; offset = this.nextFileOffset(offset)) {
       if (this.#segments.has(offset)) await this.#segments.sync(offset);
     }
+  }
+
+  /** Makes the next `sync` include the file that holds `offset`. */
+  markRepaired(offset: number): void {
+    this.#repaired.push(offset);
   }
 
   markSyncFailed(): void {

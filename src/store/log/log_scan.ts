@@ -15,7 +15,7 @@ import { HEAD_BYTES, plausibleLength } from "./record_head.ts";
 const BLOCK_BYTES = 4 << 20;
 /** The bytes shared by the magic numbers of both record versions. */
 export const MAGIC_PREFIX = Buffer.of(0xda, 0xa3, 0x20);
-const MAGIC_AT = 4;
+export const MAGIC_AT = 4;
 /** The unit of atomic disk writes. */
 const SECTOR_BYTES = 512;
 
@@ -163,6 +163,11 @@ export function nextValidRecord(segments: SegmentFiles, offset: number): RecordF
   return undefined;
 }
 
+/** Properties have no checksum, but never end with a zero byte. */
+export function endsWithZero({ propertiesAt, propertiesBytes }: RecordFrame, bytes: Buffer): boolean {
+  return propertiesBytes > 0 && bytes[propertiesAt + propertiesBytes - 1] === 0;
+}
+
 export function isZero(bytes: Buffer, at: number): boolean {
   const end = Math.min(bytes.length, at + BLANK_BYTES);
   for (let i = at; i < end; i++) if (bytes[i] !== 0) return false;
@@ -178,7 +183,7 @@ function isTorn(frame: RecordFrame, bytes: Buffer, blockPosition: number): boole
   const { topicAt, topicBytes, propertiesAt, propertiesBytes } = frame;
   if (bytes.subarray(topicAt, topicAt + topicBytes).includes(0)) return true;
   const end = propertiesAt + propertiesBytes;
-  if (propertiesBytes > 0 && bytes[end - 1] === 0) return true;
+  if (endsWithZero(frame, bytes)) return true;
   let sector = propertiesAt + (SECTOR_BYTES - (blockPosition + propertiesAt) % SECTOR_BYTES) % SECTOR_BYTES;
   for (; sector < end; sector += SECTOR_BYTES) {
     if (bytes[sector] !== 0 || (sector > propertiesAt && bytes[sector - 1] === 0)) continue;

@@ -92,8 +92,11 @@ export class BatchConsumeQueue {
     if (this.nextOffset < this.#maxOffset) this.nextOffset = this.#maxOffset;
   }
 
-  /** Up to `count` valid units from the one holding `queueOffset`, from one file and the buffer after it. */
-  read(queueOffset: number, count: number): BatchUnit[] {
+  /**
+   * Up to `count` valid units from the one holding `queueOffset`, from one file and the buffer after it.
+   * @param onGap called with the offset of a unit that does not end where the next one begins
+   */
+  read(queueOffset: number, count: number, onGap?: (queueOffset: number) => void): BatchUnit[] {
     if (queueOffset < this.#minOffset || queueOffset >= this.#maxOffset) return [];
     const from = this.#find(queueOffset);
     // One extra unit, possibly from the next file, shows where the last one ends.
@@ -102,6 +105,7 @@ export class BatchConsumeQueue {
     return all.slice(0, -1).flatMap((unit, index) => {
       if (unit === undefined || this.#isMisnumbered(all[index - 1], unit, all[index + 1])) return [];
       const room = (all[index + 1]?.baseOffset ?? this.#maxOffset) - unit.baseOffset;
+      if (room !== unit.messageCount) onGap?.(unit.baseOffset);
       if (room > 0 && room < unit.messageCount) unit.messageCount = room;
       return endOf(unit) > queueOffset ? unit : [];
     });

@@ -181,29 +181,40 @@ export class ConsumeQueue {
       this.#minOffset = this.maxOffset;
       return;
     }
-    let low = Math.max(this.#minOffset, this.entries.filesStart);
-    let high = this.maxOffset;
+    const start = Math.max(this.#minOffset, this.entries.filesStart);
+    let end = this.#expiredEnd(start, this.maxOffset, minPhysicalOffset);
+    // A damaged entry can look expired, and would take all earlier ones with it.
+    const before = end - 2 >= start ? this.entry(end - 2) : undefined;
+    if (before !== undefined && !(isOfMessage(before) && before.physicalOffset < minPhysicalOffset)) {
+      end = this.#expiredEnd(start, end - 1, minPhysicalOffset);
+    }
+    // Damaged entries stay in the queue, so that a read has them rebuilt.
+    this.#minOffset = this.#firstEntry(end, this.maxOffset, (entry) => !isFiller(entry))?.queueOffset ??
+      this.maxOffset;
+  }
+
+  /** One past the last entry in a range whose message has expired. */
+  #expiredEnd(low: number, high: number, minPhysicalOffset: number): number {
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      const next = this.#realEntryFrom(middle, high);
+      const next = this.#firstEntry(middle, high, isOfMessage);
       if (next !== undefined && next.physicalOffset < minPhysicalOffset) low = next.queueOffset + 1;
       else high = middle;
     }
-    const first = this.#realEntryFrom(low, this.maxOffset);
-    this.#minOffset = first === undefined ? this.maxOffset : first.queueOffset;
+    return low;
   }
 
-  /** The first entry of a message from `queueOffset` on: neither filler nor damaged. */
-  #realEntryFrom(
+  #firstEntry(
     queueOffset: number,
     end: number,
+    isWanted: (entry: QueueEntry) => boolean,
   ): { queueOffset: number; physicalOffset: number } | undefined {
     let wanted = 1;
     while (queueOffset < end) {
       const entries = this.read(queueOffset, Math.min(wanted, end - queueOffset));
       for (let at = 0; at < entries.length; at += ENTRY_BYTES, queueOffset++) {
         const entry = readEntry(entries, at);
-        if (isOfMessage(entry)) return { queueOffset, ...entry };
+        if (isWanted(entry)) return { queueOffset, ...entry };
       }
       if (entries.length === 0) queueOffset = Math.min(this.nextFileOffset(queueOffset), end);
       wanted = NEAR_ENTRIES;

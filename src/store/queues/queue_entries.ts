@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { SmallSet } from "../../base/collections/small_set.ts";
 import { writeLong } from "../../protocol/message/record.ts";
-import type { SegmentFiles } from "../files/segment_files.ts";
+import { pageEnd, type SegmentFiles } from "../files/segment_files.ts";
 import { type ConsumeQueueExtension, writeTagsCode } from "./consume_queue_extension.ts";
 import { queueEnd, type QueueEndOptions } from "./queue_end.ts";
 
@@ -72,7 +72,7 @@ export class QueueEntries {
     return this.#segments.fileBytes / this.#entryBytes;
   }
 
-  /** Incremented on each possible truncation, to invalidate cached entries. */
+  /** Incremented on each possible truncation or repair, to invalidate cached entries. */
   get cutCount(): number {
     return this.#cutCount;
   }
@@ -181,6 +181,28 @@ export class QueueEntries {
     // A quiet queue would otherwise hold its buffer for a long time.
     const isSmall = this.#memory.length <= FEW_ENTRIES_IN_MEMORY * this.#entryBytes;
     if (count === 0 || isSmall) this.#memory = NO_MEMORY;
+  }
+
+  /** Replaces damaged entries in the files; those in memory are left out. @throws I/O errors */
+  overwrite(index: number, entries: Buffer): void {
+    const segments = this.#segments;
+    const [start, writtenEnd] = [index * this.#entryBytes, this.#writtenEnd * this.#entryBytes];
+    if (start >= writtenEnd) return;
+    // A bad sector in the last page is replaced only together with the zeros after the entries.
+    const end = start + entries.length < writtenEnd
+      ? start + entries.length
+      : pageEnd(writtenEnd - 1, segments.fileBytes);
+    const bytes = Buffer.alloc(end - start);
+    entries.subarray(0, writtenEnd - start).copy(bytes);
+    this.forgetCached();
+    for (let at = Math.max(start, segments.minOffset); at < end; at += segments.bytesToFileEnd(at)) {
+      segments.overwrite(bytes.subarray(at - start, at - start + segments.bytesToFileEnd(at)), at);
+      this.#unsynced.add(segments.startOf(at));
+    }
+  }
+
+  forgetCached(): void {
+    this.#cutCount++;
   }
 
   /** Writes and makes durable all entries, blocking. @throws I/O errors */

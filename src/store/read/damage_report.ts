@@ -26,8 +26,7 @@ export class DamageReport {
   ofEntry({ topic, queueId }: AnyQueue, queueOffset: number): void {
     if (!this.#isNew(`${topic} ${queueId} ${queueOffset}`)) return;
     logger.error(
-      "{topic}, queue {queueId}: the ConsumeQueue's entry {queueOffset} is damaged; consumers skip it. To " +
-        "rebuild the queue, stop the broker and run `rmq store verify DIR --repair`",
+      "{topic}, queue {queueId}: the ConsumeQueue's entry {queueOffset} is damaged; consumers skip it",
       { topic, queueId, queueOffset },
     );
   }

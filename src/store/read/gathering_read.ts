@@ -3,9 +3,11 @@ import { Buffer } from "node:buffer";
 import { emptyFrame, frameRecord } from "../../protocol/message/record.ts";
 import { isMediumError } from "../files/files.ts";
 import type { CommitLog } from "../log/commit_log.ts";
+import { endsWithZero } from "../log/log_scan.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import type { GetResult, GetStatus } from "../types.ts";
 import type { CachedReads } from "./cached_reads.ts";
+import { type DamageGuard, recordSuspect } from "./damage_guard.ts";
 import type { DamageReport } from "./damage_report.ts";
 import { BLOCK_BYTES, type LogBlocks } from "./log_blocks.ts";
 import { PickedMessages } from "./picked_messages.ts";
@@ -29,6 +31,7 @@ export interface ReadingParts {
   buffers: ReadBuffers;
   shared: SharedRecords;
   damage: DamageReport;
+  guard: DamageGuard | undefined;
 }
 
 /** Gathers the picked messages into one buffer with as few reads as possible. */
@@ -93,7 +96,7 @@ export class GatheringRead {
           return this.#stoppedAt(index, error);
         }
       }
-      this.#take(index, isThere, isInTail);
+      if (!this.#take(index, isThere, isInTail)) break;
       index += this.#runCount;
     }
     return this.#result();
@@ -119,7 +122,7 @@ export class GatheringRead {
         copied = Promise.reject(error);
       }
       if (typeof copied !== "boolean") return this.#continueAfter(copied, index);
-      this.#take(index, copied, isInTail);
+      if (!this.#take(index, copied, isInTail)) break;
     }
     return this.#result();
   }
@@ -138,7 +141,7 @@ export class GatheringRead {
         return this.#stoppedAt(index, error);
       }
     }
-    this.#take(index, isThere, false);
+    if (!this.#take(index, isThere, false)) return this.#result();
     return await this.#continueAt(index + this.#runCount);
   }
 
@@ -182,8 +185,11 @@ export class GatheringRead {
     return (this.#isDense || this.#runCount > 1) && isMediumError(error);
   }
 
-  /** Keeps the valid records of a run. Records from memory need no checksum test. */
-  #take(index: number, isThere: boolean, isInTail: boolean): void {
+  /**
+   * Keeps the valid records of a run. Records from memory need no checksum test.
+   * @returns false if the read ends before a message that is being repaired
+   */
+  #take(index: number, isThere: boolean, isInTail: boolean): boolean {
     let end = this.#filled + this.#runBytes;
     for (let count = 0; count < this.#runCount; count++) {
       const physicalOffset = this.#picked.physicalOffsetAt(index + count);
@@ -192,6 +198,8 @@ export class GatheringRead {
         (isInTail
           ? this.#target.readInt32BE(this.#filled) === size
           : isRecord(this.#target, this.#filled, physicalOffset, size));
+      const isSuspect = !isWhole || (!isInTail && endsWithZero(lastFrame, this.#target));
+      if (isSuspect && !this.#mayPass(index + count, isThere)) return false;
       if (isWhole) {
         this.#filled += size;
         this.#count++;
@@ -203,6 +211,23 @@ export class GatheringRead {
       if (hasExpired) continue;
       const place = { physicalOffset, queueOffset: this.#picked.queueOffsetAt(index + count) };
       this.#parts.damage.ofRecord(this.#queue, place, this.#log.fileOf(physicalOffset));
+    }
+    return true;
+  }
+
+  /** @throws RepairPendingError, only for the first message */
+  #mayPass(index: number, isThere: boolean): boolean {
+    const place = { physicalOffset: this.#picked.physicalOffsetAt(index), size: this.#picked.sizeAt(index) };
+    if (place.physicalOffset < this.#log.minOffset) return true;
+    const entry = { queue: this.#queue, queueOffset: this.#picked.queueOffsetAt(index) };
+    const bytes = isThere ? this.#target.subarray(this.#filled) : undefined;
+    try {
+      this.#parts.guard?.hold(recordSuspect(place, bytes, entry));
+      return true;
+    } catch (error) {
+      if (this.#count === 0) throw error;
+      this.#nextBeginOffset = entry.queueOffset;
+      return false;
     }
   }
 

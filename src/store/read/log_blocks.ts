@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Block cache for the log. Queues are interleaved in the log, so consumers of a backlog read the same blocks
- * in turn. Written bytes never change; a block that ended at the end of the log is reloaded when needed.
+ * in turn. Only a repair changes written bytes; a block that ended at the end of the log is reloaded when needed.
  */
 import { Buffer } from "node:buffer";
 import { ChurnMap } from "../../base/collections/churn_map.ts";
@@ -77,6 +77,11 @@ export class LogBlocks {
       offset += count;
     }
     return true;
+  }
+
+  clear(): void {
+    this.#blocks = new ChurnMap();
+    this.#latest = undefined;
   }
 
   /** A cached block that holds `offset` and either reaches `end` or is complete. */

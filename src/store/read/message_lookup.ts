@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Finds messages by log offset, queue offset, time and key. */
+import type { Buffer } from "node:buffer";
 import type { Clock } from "../../base/loop/clock.ts";
 import { javaHashCode } from "../../protocol/message/java_string.ts";
 import { parseProperties } from "../../protocol/message/properties.ts";
@@ -8,10 +9,12 @@ import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import { queueTagsCode } from "../dispatch/queue_tags.ts";
 import type { MessageIndex } from "../index/message_index.ts";
 import type { CommitLog } from "../log/commit_log.ts";
+import type { AnyQueue } from "../queues/any_queue.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
 import type { QueueEntry, TimeBoundary } from "../queues/queue_entry.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import { offsetByTime } from "../queues/time_search.ts";
+import { type EntryPlace, recordSuspect } from "./damage_guard.ts";
 import { EntriesAhead } from "./entries_ahead.ts";
 import type { QueueReader } from "./queue_reader.ts";
 import { offsetsByTag, type QueueSpan } from "./tag_search.ts";
@@ -44,6 +47,11 @@ export class MessageLookup {
   readonly #reader: QueueReader;
   readonly #ahead = new EntriesAhead();
   readonly #isSync: boolean;
+  /**
+   * The entry that was looked up last. Services read an entry and then its record, which must be there. Any other
+   * offset may come from a client, and finding no record at it is no sign of damage.
+   */
+  #expected: (EntryPlace & { readonly place: QueueEntry }) | undefined;
 
   constructor(options: MessageLookupOptions) {
     this.#options = options;
@@ -69,19 +77,38 @@ export class MessageLookup {
     return this.#recordBefore(this.#log.writtenOffset, physicalOffset)?.bytes;
   }
 
-  #recordBefore(endOffset: number, physicalOffset: number) {
+  #recordBefore(endOffset: number, physicalOffset: number, size?: number) {
     if (physicalOffset < this.#log.minOffset || physicalOffset >= endOffset) return undefined;
     const bytes = this.#reader.record(physicalOffset);
-    if (bytes === undefined) return undefined;
-    const record = decodeRecord(bytes);
-    return typeof record === "string" || record.physicalOffset !== physicalOffset
-      ? undefined
-      : { bytes, record };
+    const record = this.#decode(physicalOffset, bytes, size);
+    return record && { bytes: bytes!, record };
   }
 
-  /** `readRecord`, decoded. */
-  readMessage(physicalOffset: number): MessageRecord | undefined {
-    return this.#recordBefore(this.#visibleOffset, physicalOffset)?.record;
+  /** @param size set if the caller knows that a record begins there @throws RepairPendingError */
+  #decode(physicalOffset: number, bytes: Buffer | undefined, size?: number): MessageRecord | undefined {
+    const decoded = bytes && decodeRecord(bytes);
+    const record = typeof decoded === "object" && decoded.physicalOffset === physicalOffset
+      ? decoded
+      : undefined;
+    const entry = this.#expected?.place.physicalOffset === physicalOffset ? this.#expected : undefined;
+    size ??= entry?.place.size;
+    const isSound = record !== undefined && record.totalBytes === size && !record.properties.endsWith("\0");
+    if (size !== undefined && !isSound && physicalOffset >= this.#log.minOffset) {
+      this.#expected = undefined;
+      this.#reader.guard?.hold(recordSuspect({ physicalOffset, size }, bytes, entry));
+    }
+    return record;
+  }
+
+  #entry(queue: AnyQueue, queueOffset: number, ahead?: EntriesAhead): QueueEntry | undefined {
+    const place = this.#reader.entry(queue, queueOffset, ahead);
+    this.#expected = place && { queue, queueOffset, place };
+    return place;
+  }
+
+  /** `readRecord`, decoded. @param bytes its length, if it is known to be there, so that damage is repaired */
+  readMessage(physicalOffset: number, bytes?: number): MessageRecord | undefined {
+    return this.#recordBefore(this.#visibleOffset, physicalOffset, bytes)?.record;
   }
 
   /** Like `readMessage`, including records that are not yet written or visible. */
@@ -101,11 +128,10 @@ export class MessageLookup {
     physicalOffset: number,
     bytes: number,
   ): MessageRecord | undefined | Promise<MessageRecord | undefined> {
-    if (!this.#reader.isCold(physicalOffset)) return this.readMessage(physicalOffset);
-    return this.#reader.recordAsync(physicalOffset, bytes).then((record) => {
-      const message = record && decodeRecord(record);
-      return typeof message === "string" || message?.physicalOffset !== physicalOffset ? undefined : message;
-    });
+    if (!this.#reader.isCold(physicalOffset)) return this.readMessage(physicalOffset, bytes);
+    return this.#reader.recordAsync(physicalOffset, bytes).then((read) =>
+      this.#decode(physicalOffset, read, bytes)
+    );
   }
 
   /** Store time of the oldest message of the log; -1 in an empty one. */
@@ -120,7 +146,7 @@ export class MessageLookup {
   /** A message's queue entry, with any extension address resolved to the tags code. */
   queueEntry(topic: string, queueId: number, queueOffset: number): QueueEntry | undefined {
     const queue = this.#queues.get(topic, queueId);
-    const entry = queue?.entry(queueOffset);
+    const entry = queue && this.#entry(queue, queueOffset);
     if (queue === undefined || entry === undefined || queue.isBatched) return entry;
     if (extensionOffset(entry.tagsCode) === undefined) return entry;
     const { physicalOffset, size } = entry;
@@ -135,8 +161,7 @@ export class MessageLookup {
     queueOffset: number,
   ): Omit<QueueEntry, "tagsCode"> | undefined {
     const queue = this.#queues.get(topic, queueId);
-    if (queue === undefined || queue.isBatched) return queue?.entry(queueOffset);
-    return queue.entry(queueOffset, this.#ahead);
+    return queue && this.#entry(queue, queueOffset, this.#ahead);
   }
 
   /** Recomputes the tags code from the record; 0 if there is none. */

@@ -2,8 +2,8 @@
 /**
  * Reads messages of a queue. [RMQ DefaultMessageStore.getMessage]
  *
- * Data from files is validated. Damaged records and entries are skipped and logged once. An I/O error ends
- * the read early, or fails it at the first message; consumers retry and miss nothing.
+ * Data from files is validated. An I/O error, or damage that is being repaired, ends the read early or fails it;
+ * consumers retry and miss nothing. Damage that can't be repaired is skipped and logged once.
  */
 import { Buffer } from "node:buffer";
 import { ByteGate } from "../../base/loop/byte_gate.ts";
@@ -18,9 +18,10 @@ import type { BatchConsumeQueue } from "../queues/batch_consume_queue.ts";
 import type { BatchUnit } from "../queues/batch_unit.ts";
 import { type ConsumeQueue, ENTRY_BYTES } from "../queues/consume_queue.ts";
 import { extensionOffset } from "../queues/consume_queue_extension.ts";
-import { emptyEntry, isFiller, readEntry } from "../queues/queue_entry.ts";
+import { emptyEntry, isFiller, type QueueEntry, readEntry } from "../queues/queue_entry.ts";
 import type { GetLimits, GetResult, MessageFilter } from "../types.ts";
 import { CachedReads } from "./cached_reads.ts";
+import { type DamageGuard, RepairPendingError } from "./damage_guard.ts";
 import { DamageReport } from "./damage_report.ts";
 import { EntriesAhead } from "./entries_ahead.ts";
 import { FilteredReading } from "./filtered_reading.ts";
@@ -65,12 +66,12 @@ export class QueueReader {
   #parts: ReadingParts;
   #maxRecordBytes: number;
 
-  constructor(log: CommitLog, options: ReadOptions) {
+  constructor(log: CommitLog, options: ReadOptions, readonly guard?: DamageGuard) {
     this.#log = log;
     const cached = new CachedReads(log, options.clock);
     const blocks = new LogBlocks(log, cached);
     const buffers = new ReadBuffers();
-    this.#parts = { log, blocks, cached, buffers, damage: this.#damage, shared: new SharedRecords() };
+    this.#parts = { log, blocks, cached, buffers, guard, damage: this.#damage, shared: new SharedRecords() };
     this.#options = options;
     const longest = Math.max(MAX_RECORD_BYTES, options.maxMessageBytes + MAX_OVERHEAD_BYTES);
     this.#maxRecordBytes = Math.min(log.fileBytes, longest);
@@ -88,6 +89,7 @@ export class QueueReader {
     if (queue.isBatched) return this.#collectBatches(queue, offset, wanted, limits);
     const entries = this.#entries(queue, offset, wanted);
     if (entries.length === 0) {
+      this.#holdEntry(queue, offset);
       return nothing("OFFSET_FOUND_NULL", Math.min(queue.nextFileOffset(offset), maxOffset), queue);
     }
     return this.#collect(queue, offset, entries, limits);
@@ -98,9 +100,51 @@ export class QueueReader {
     try {
       return this.#ahead.read(queue, offset, wanted);
     } catch (error) {
-      if (wanted === 1 || !isMediumError(error)) throw error;
-      return queue.read(offset, 1);
+      if (!isMediumError(error)) throw error;
+      if (wanted > 1) return this.#guarded(queue, offset, () => queue.read(offset, 1));
+      this.#holdEntry(queue, offset);
+      throw error;
     }
+  }
+
+  /** See `ConsumeQueue.entry`. @throws I/O errors, RepairPendingError */
+  entry(queue: AnyQueue, queueOffset: number, ahead?: EntriesAhead): QueueEntry | undefined {
+    const entry = this.#guarded(queue, queueOffset, () => queue.entry(queueOffset, ahead));
+    if (entry === undefined) return undefined;
+    const { physicalOffset, size } = entry;
+    const isDamaged = !fitsLog(physicalOffset, size, this.#log.writtenOffset) ||
+      (physicalOffset < this.#log.minOffset && this.#beginsInLog(queue));
+    if (isDamaged) this.#holdEntry(queue, queueOffset);
+    return entry;
+  }
+
+  /** Call after a repair of the log. */
+  forgetCached(): void {
+    this.#parts.blocks.clear();
+  }
+
+  #guarded<T>(queue: AnyQueue, queueOffset: number, readEntries: () => T): T {
+    try {
+      return readEntries();
+    } catch (error) {
+      if (isMediumError(error) && !(error instanceof RepairPendingError)) this.#holdEntry(queue, queueOffset);
+      throw error;
+    }
+  }
+
+  #holdEntry(queue: AnyQueue, queueOffset: number): void {
+    this.guard?.hold({ entry: { queue, queueOffset } });
+  }
+
+  #skipEntry(queue: AnyQueue, queueOffset: number): void {
+    this.#holdEntry(queue, queueOffset);
+    this.#damage.ofEntry(queue, queueOffset);
+  }
+
+  /** Whether the queue's first message is in the log, so that no later one can have expired. */
+  #beginsInLog(queue: AnyQueue): boolean {
+    const first = this.#guarded(queue, queue.minOffset, () => queue.entry(queue.minOffset));
+    return first !== undefined && first.physicalOffset >= this.#log.minOffset;
   }
 
   /** Store time of the message at a physical offset; -1 if there is none. */
@@ -167,11 +211,12 @@ export class QueueReader {
       if (isFiller(entry)) continue;
       const { physicalOffset, size, tagsCode } = entry;
       if (!this.#isPossible(physicalOffset, size, logEnd)) {
-        this.#damage.ofEntry(queue, nextBeginOffset);
+        this.#skipEntry(queue, nextBeginOffset);
         continue;
       }
       if (filter !== undefined && !matches(filter, queue, tagsCode)) continue;
       if (physicalOffset < logStart) {
+        if (!sawRemoved && this.#beginsInLog(queue)) this.#holdEntry(queue, nextBeginOffset);
         sawRemoved = true;
         continue;
       }
@@ -228,7 +273,12 @@ export class QueueReader {
     const picked = new PickedMessages();
     const pickedUnits = new Map<number, BatchUnit>();
     const logEnd = this.#log.writtenOffset;
-    const units = queue.read(offset, wanted);
+    const units = this.#guarded(
+      queue,
+      offset,
+      () => queue.read(offset, wanted, (at) => this.#holdEntry(queue, Math.max(at, queue.minOffset))),
+    );
+    if (units.length === 0) this.#holdEntry(queue, offset);
     if (units.length === 0) return nothing("OFFSET_FOUND_NULL", queue.offsetAfter(offset, wanted), queue);
     let nextBeginOffset = offset;
     let messageCount = 0;
@@ -237,7 +287,8 @@ export class QueueReader {
     for (const unit of units) {
       const { physicalOffset, size, baseOffset } = unit;
       const behind = baseOffset + unit.messageCount;
-      if (!this.#isPossible(physicalOffset, size, logEnd)) this.#damage.ofEntry(queue, baseOffset);
+      if (baseOffset > nextBeginOffset) this.#holdEntry(queue, nextBeginOffset);
+      if (!this.#isPossible(physicalOffset, size, logEnd)) this.#skipEntry(queue, baseOffset);
       else if (filter !== undefined && unit.tagsCode !== 0 && !filter.matchesEntry(unit.tagsCode)) {
         // Filtered out. Batches have tags code 0 and never get here.
       } else if (physicalOffset < this.#log.minOffset) sawRemoved = true;
@@ -289,7 +340,7 @@ export class QueueReader {
 
   /** Whether an entry is plausible. A large size is checked against the record before allocating. */
   #isPossible(physicalOffset: number, size: number, logEnd: number): boolean {
-    if (size < FIXED_BYTES || physicalOffset < 0 || physicalOffset + size > logEnd) return false;
+    if (!fitsLog(physicalOffset, size, logEnd)) return false;
     return size <= SURELY_POSSIBLE_BYTES || physicalOffset < this.#log.minOffset ||
       (size <= this.#maxRecordBytes && this.#lengthAt(physicalOffset) === size);
   }
@@ -311,6 +362,10 @@ export class QueueReader {
     const maxCount = isInMemory ? options.pullMaxCountInMemory : options.pullMaxCountOnDisk;
     return bytes + size > maxBytes || (count >= maxCount && !limits.isBulk);
   }
+}
+
+function fitsLog(physicalOffset: number, size: number, logEnd: number): boolean {
+  return size >= FIXED_BYTES && physicalOffset >= 0 && physicalOffset + size <= logEnd;
 }
 
 /** Sets `messageCount` to the number of messages inside the records. */

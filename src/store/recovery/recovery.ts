@@ -42,6 +42,7 @@ import type { EntryCheck } from "../queues/queue_entry.ts";
 import { type QueueState, type QueueStates, type QueueTotals, totalsOf } from "../queues/queue_states.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import type { RebuildNote } from "../queues/rebuild_note.ts";
+import { LogDamageError } from "../read/damage_guard.ts";
 import { StoreCorruptError } from "../types.ts";
 import { incompleteQueues, interruptedQueues, wronglyNumberedQueues } from "./incomplete_queues.ts";
 import { requireLastFiles } from "./missing_files.ts";
@@ -386,7 +387,8 @@ function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
   const isDurable = next !== undefined && next.storeTimestampMs >= end.storeTimestampMs &&
     next.storeTimestampMs <= durableMs;
   if (isDurable) {
-    throw new StoreCorruptError(
+    throw new LogDamageError(
+      { startOffset: end.endOffset, endOffset: next.physicalOffset },
       file,
       `there is no whole message at offset ${end.endOffset} (${end.reason}), but messages that had been flushed ` +
         `follow from offset ${next.physicalOffset} on. The log was left as it is: if a slave or a backup has ` +

@@ -144,7 +144,7 @@ test("each request to a broker needs the rights on all that it names", () => {
     ["UPDATE_BROKER_CONFIG", "always super", {}, "accessDryRun=true\nbrokerPermission=4"],
     ["UPDATE_BROKER_CONFIG UPDATE_QUOTA ASK_CATALOG", "always super"],
     [
-      "REPORT_REFUSED_SENDS GET_RETAINED_SEGMENTS ASK_MQTT_MASTER COMMIT_JMS_TRANSACTION FIND_JMS_CONSUMED AUTO_CREATE_TOPIC",
+      "REPORT_REFUSED_SENDS GET_RETAINED_SEGMENTS GET_LOG_BYTES GET_TABLE_FILE ASK_MQTT_MASTER COMMIT_JMS_TRANSACTION FIND_JMS_CONSUMED AUTO_CREATE_TOPIC",
       "super",
     ],
     ["MOVE_MQTT_SESSIONS", "Update Cluster:c"],

@@ -140,6 +140,13 @@ export class SlaveConnection implements Transfer {
     this.#waitsForRate?.cancel();
     this.#probation?.cancel();
     this.#input?.onClose();
+    // A slave disconnects at a damaged record, and would be sent it again and again.
+    const { repairs, minPhysicalOffset } = this.#options.store;
+    const unacked = {
+      startOffset: Math.max(this.#ackedOffset, minPhysicalOffset),
+      endOffset: this.#nextOffset ?? 0,
+    };
+    if (unacked.startOffset < unacked.endOffset) repairs?.suspect(unacked);
   }
 
   /** Sends the bytes that the slave lacks. Call when the log grows. */

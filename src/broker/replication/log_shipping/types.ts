@@ -19,6 +19,8 @@ interface Log {
 
 /** The master's store. */
 export interface SourceLog extends Log {
+  /** Checks a range in the background, and repairs it. */
+  readonly repairs?: { suspect(range: { startOffset: number; endOffset: number }): void };
   /**
    * Copies up to `bytes` written bytes of one file into `target`, asynchronously if they are not in memory.
    * @returns the number of bytes copied; 0 if the log does not have them

@@ -258,13 +258,20 @@ test("correctMinOffset() moves the start to the first message that the log still
   assert.deepEqual([queue.minOffset, queue.maxOffset], [28, 29]);
 });
 
-test("the start is found beside fillers and damaged entries, which stand for no message", () => {
+test("an entry that only looks expired does not move the start", () => {
+  const { files, queue } = written(20, 100);
+  files.damage(FILE(0), 10 * 20, new Uint8Array(8));
+  queue.correctMinOffset(3000);
+  assert.equal(queue.minOffset, 3);
+});
+
+test("the start is found beside fillers, and keeps damaged entries whose messages may be in the log", () => {
   const { files, queue } = written(20, 100);
   queue.put(60, 60_000, SIZE, 0);
   queue.entries.write();
   files.damage(FILE(0), 5 * 20, new Uint8Array(13 * 20));
   for (
-    const [minPhysicalOffset, expected] of [[0, 0], [3000, 3], [4001, 18], [18_000, 18], [19_001, 60], [
+    const [minPhysicalOffset, expected] of [[0, 0], [3000, 3], [4001, 5], [18_000, 5], [19_001, 60], [
       60_001,
       61,
     ]]
