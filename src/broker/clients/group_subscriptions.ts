@@ -25,6 +25,8 @@ export interface SavedSubscriptions {
 export interface SubscribedTopic {
   /** Since when some member has subscribed to it. */
   readonly sinceMs: number;
+  /** Whether the group had other members by then. */
+  readonly isAdded: boolean;
   /** The different valid filters. */
   filters: readonly Subscription[];
   /** The latest filters that no member has any more. */
@@ -145,7 +147,7 @@ export class GroupSubscriptions {
   /** Awaits the members that the group had at the last master. Call it before the first heartbeat. */
   restore(saved: SavedSubscriptions): void {
     for (const [topic, sinceMs] of saved.sinceMs) {
-      this.#topics.set(topic, { sinceMs, filters: [], former: [] });
+      this.#topics.set(topic, { sinceMs, isAdded: true, filters: [], former: [] });
     }
     for (const set of saved.sets.map((wanted) => new SubscriptionSet(wanted))) {
       this.#used.set(set.key, { set, memberCount: 0, absence: this.#absenceOf(undefined) });
@@ -215,7 +217,8 @@ export class GroupSubscriptions {
     for (const topic of this.#topics.keys()) if (!wanted.has(topic)) this.#topics.delete(topic);
     for (const [topic, all] of wanted) {
       const byText = new Map(all.filter(({ isValid }) => isValid).map((filter) => [filter.text, filter]));
-      const known = this.#topics.get(topic) ?? { sinceMs: nowMs, filters: [], former: [] };
+      const known = this.#topics.get(topic) ??
+        { sinceMs: nowMs, isAdded: this.sets.length > 1, filters: [], former: [] };
       const ended = known.filters.filter(({ text }) => !byText.has(text));
       known.former = [...known.former, ...ended.map((filter) => ({ filter, untilMs: nowMs }))].slice(
         -MAX_FILTERS,

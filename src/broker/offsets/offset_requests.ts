@@ -26,6 +26,14 @@ import type { OffsetResets } from "./offset_resets.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import type { Topics } from "../topics/topics.ts";
 
+/** A query for a queue in which the group has no offset. */
+export interface StartQuery {
+  readonly group: string;
+  readonly topic: string;
+  readonly queueId: number;
+  readonly connectionId: number;
+}
+
 export interface ConsumerOffsetOptions {
   readonly offsets: Pick<
     ConsumerOffsets,
@@ -44,6 +52,8 @@ export interface ConsumerOffsetOptions {
   readonly isOffsetZeroHot: (topic: string, queueId: number) => boolean;
   /** Whether a publish has added this set to the topic, so that a group without an offset may be an old one. */
   readonly hasJoined?: (topic: string) => boolean;
+  /** May replace the usual start. Undefined leaves it to the client. */
+  readonly starts?: { startOf(query: StartQuery, usual: number | undefined): number | undefined };
   readonly popStateOf: (
     topic: string,
     group: string,
@@ -87,15 +97,26 @@ function handleQuery(options: ConsumerOffsetOptions, request: Request): Response
     throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored (setZeroIfNotFound=false)");
   }
   options.former?.onQuery(consumerGroup, topic, queueId);
+  const start = startOf(options, {
+    group: consumerGroup,
+    topic,
+    queueId,
+    connectionId: request.connection.id,
+  });
+  if (start !== undefined) return found(start);
+  throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored: the group may be new");
+}
+
+function startOf(options: ConsumerOffsetOptions, query: StartQuery): number | undefined {
+  const { topic, queueId } = query;
   const minOffset = options.minOffset(topic, queueId);
-  if (minOffset <= 0 && options.isOffsetZeroHot(topic, queueId)) return found(0);
   const config = options.topics.get(topic);
   // A compacted topic is a table, which is complete only from its start.
-  if (config !== undefined && isCompacted(config)) return found(minOffset);
-  if (options.hasJoined?.(topic)) return found(minOffset);
+  if ((config !== undefined && isCompacted(config)) || options.hasJoined?.(topic)) return minOffset;
   const maxOffset = options.maxOffset(topic, queueId);
-  if (minOffset >= maxOffset && config !== undefined) return found(maxOffset);
-  throw new ResponseError(ResponseCode.QUERY_NOT_FOUND, "no offset is stored: the group may be new");
+  const ifEmpty = minOffset >= maxOffset && config !== undefined ? maxOffset : undefined;
+  const usual = minOffset <= 0 && options.isOffsetZeroHot(topic, queueId) ? 0 : ifEmpty;
+  return options.starts === undefined ? usual : options.starts.startOf(query, usual);
 }
 
 function found(offset: number): Response {
