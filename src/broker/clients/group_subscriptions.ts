@@ -25,7 +25,7 @@ export interface SavedSubscriptions {
 export interface SubscribedTopic {
   /** Since when some member has subscribed to it. */
   readonly sinceMs: number;
-  /** Whether the group had other members by then. */
+  /** Whether the group had other topics by then. */
   readonly isAdded: boolean;
   /** The different valid filters. */
   filters: readonly Subscription[];
@@ -214,11 +214,12 @@ export class GroupSubscriptions {
 
   #updateTopics(wanted: ReadonlyMap<string, readonly Subscription[]>): void {
     const nowMs = this.#clock.nowMs();
+    const isAdded = this.#topics.size > 0;
     for (const topic of this.#topics.keys()) if (!wanted.has(topic)) this.#topics.delete(topic);
     for (const [topic, all] of wanted) {
       const byText = new Map(all.filter(({ isValid }) => isValid).map((filter) => [filter.text, filter]));
       const known = this.#topics.get(topic) ??
-        { sinceMs: nowMs, isAdded: this.sets.length > 1, filters: [], former: [] };
+        { sinceMs: nowMs, isAdded, filters: [], former: [] };
       const ended = known.filters.filter(({ text }) => !byText.has(text));
       known.former = [...known.former, ...ended.map((filter) => ({ filter, untilMs: nowMs }))].slice(
         -MAX_FILTERS,

@@ -14,10 +14,10 @@ import { QueueLocks } from "./queue_locks.ts";
 export function openClients(
   context: BrokerContext,
   store: MessageStore,
-  groups?: Pick<Groups, "get">,
+  groups: Pick<Groups, "get">,
 ): { clients: Clients; locks: QueueLocks; filters: ConsumerFilters } {
   const { files, clock, settings, onStop } = context;
-  const clients = new Clients({ clock, settings, hasGuard: (group) => hasDeployGuard(groups?.get(group)) });
+  const clients = new Clients({ clock, settings, hasGuard: (group) => hasDeployGuard(groups.get(group)) });
   const locksPath = ownPath(settings().storeDirectory, OwnFiles.queueLocks);
   const locks = new QueueLocks({ clock, file: new JsonFile(files, clock, locksPath) });
   onStop(() => locks.keep());

@@ -74,6 +74,7 @@ export interface PopConsumptionOptions
   /** Reads the messages of checkpoints forwarded by other brokers. */
   remote: RemoteMessages;
   askOthers: GroupStartsOptions["askOthers"];
+  addedMsOf?: GroupStartsOptions["addedMsOf"];
   otherTrials: Pick<LoneDeliveriesOptions, "hasOthers" | "askOthers">;
   statistics: Statistics;
   retentions?: Pick<RetentionRules, "msOf"> | undefined;
@@ -151,6 +152,7 @@ export class PopConsumption {
       watch: options.unreadable.watch(),
       isSlave: options.isSlave,
       isControlled: controllerMode,
+      flushDelayMs: settings().commitLogFlushIntervalMs,
       onOpened: (isTrusted) => {
         if (!options.isSlave) this.#restoreRetryTopics(retries);
         this.#adoptOrderFile(isTrusted);
@@ -180,6 +182,7 @@ export class PopConsumption {
       offsets: options.offsets,
       groups: options.groups,
       askOthers: options.askOthers,
+      addedMsOf: options.addedMsOf,
       settings,
       cursors,
       onStarted: wakeGroup,

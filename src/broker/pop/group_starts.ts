@@ -43,6 +43,8 @@ export interface GroupStartsOptions {
   readonly cursors: Cursors;
   /** Never rejects. Undefined if there is no other broker to ask. */
   readonly askOthers: (topic: string, group: string) => Promise<OtherStarts> | undefined;
+  /** When a running group has added the topic to its subscriptions. Its first pop may come seconds later. */
+  readonly addedMsOf?: ((topic: string, group: string) => number | undefined) | undefined;
   /** Called when a group can pop that has had to wait. */
   readonly onStarted: (topic: string, group: string) => void;
   readonly settings: () => {
@@ -99,9 +101,14 @@ export class GroupStarts {
     }
     const fromMs = popFromMs(groups.get(group)?.attributes.get(POP_FROM)) ?? Infinity;
     const isFromNow = !(fromMs < clock.nowMs());
-    const timeMs = isFromNow ? clock.nowMs() : fromMs;
-    const offsetOf = (queueId: number) =>
-      isFromNow ? this.#newestOffset(topic, queueId) : firstSince(this.#options.log, topic, queueId, fromMs);
+    const addedMs = this.#options.addedMsOf?.(topic, group);
+    const timeMs = isFromNow ? addedMs ?? clock.nowMs() : fromMs;
+    const offsetOf = (queueId: number) => {
+      if (!isFromNow) return firstSince(this.#options.log, topic, queueId, fromMs);
+      return addedMs === undefined
+        ? this.#newestOffset(topic, queueId)
+        : this.#offsetAt(topic, queueId, addedMs);
+    };
     const inquiry: Inquiry = {
       config,
       group,

@@ -66,6 +66,10 @@ export function openPop(
       const definition = pop.definitions.reload(topic, group);
       return Promise.all([askOtherStarts(others, topic, group), definition]).then(([starts]) => starts);
     },
+    addedMsOf(topic, group) {
+      const subscribed = parts.clients.wanted.get(group)?.topic(topic);
+      return subscribed?.isAdded ? subscribed.sinceMs : undefined;
+    },
     otherTrials: {
       hasOthers: () => !isAlone(),
       askOthers(topic, group, clientId) {

@@ -5,6 +5,7 @@
  */
 import { getLogger } from "@logtape/logtape";
 import { ByteGate } from "../../../base/loop/byte_gate.ts";
+import type { Timer } from "../../../base/loop/clock.ts";
 import { isMemberName } from "../../../protocol/broadcast.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
@@ -44,6 +45,8 @@ const MIN_STALL_MS = 5000;
 export interface CursorsOptions extends CursorJournalOptions {
   /** Called when cursors can be changed. Unless `isTrusted`, another broker may have left leases of its own. */
   readonly onOpened: (isTrusted: boolean) => void;
+  /** How long a consumer offset may wait for a flush. Without it, the store decides. */
+  readonly flushDelayMs?: number;
   /** See `JournalOwner.beforeBatch`. */
   readonly beforeBatch?: () => void;
   /** Called when a cursor has a lease that ends at `dueMs`. */
@@ -58,6 +61,7 @@ export class Cursors implements OffsetMoves {
   readonly #journal: CursorJournal;
   readonly #floors: PendingOffsetCommits;
   readonly #moves: UnflushedResets;
+  #flushTimer: Timer | undefined;
   #minToken = 0;
   #removalCount = 0;
 
@@ -71,6 +75,7 @@ export class Cursors implements OffsetMoves {
       onAppended: (endOffset) => {
         this.#moves.onAppended(endOffset);
         this.#floors.onAppended(endOffset);
+        this.#flushSoon();
       },
       onLost: () => {
         this.#floors.clear();
@@ -90,6 +95,8 @@ export class Cursors implements OffsetMoves {
   async stop(): Promise<void> {
     const wasOpen = this.#journal.state === "OPEN";
     this.#journal.stop();
+    this.#flushTimer?.cancel();
+    this.#flushTimer = undefined;
     // The store logs a failed flush, and the floors then stay behind.
     if (wasOpen && this.#floors.count > 0) await this.#options.store.flush().catch(() => {});
     this.#floors.commitFlushed();
@@ -408,6 +415,19 @@ export class Cursors implements OffsetMoves {
     if (cursor.pending.size > 0) this.#retire(this.newToken());
     this.#table.drop(cursor);
     if (!this.#options.isSlave) writeDrop(this.#journal.entries, cursor);
+  }
+
+  /** The store flushes a few bytes only every ten seconds, and tools would show a lag meanwhile. */
+  #flushSoon(): void {
+    const { clock, store, flushDelayMs } = this.#options;
+    if (this.#flushTimer !== undefined || flushDelayMs === undefined || this.#floors.count === 0) return;
+    const { flushedOffset } = store;
+    this.#flushTimer = clock.after(flushDelayMs, () => {
+      this.#flushTimer = undefined;
+      // A busy store flushes by itself. It also logs a failure.
+      if (store.flushedOffset > flushedOffset) this.#flushSoon();
+      else store.flush().catch(() => {});
+    });
   }
 
   #retire(token: number): void {

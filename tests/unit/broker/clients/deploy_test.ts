@@ -195,6 +195,18 @@ deployTest(
   },
 );
 
+brokerTest("a topic that a popping group adds starts then, not at the first pop", [
+  "initPopOffsetByCheckMsgInMem=false",
+], async (broker) => {
+  await send(broker, ["older"]);
+  await Member.join(broker, "old", { U: "*" });
+  await broker.pass(10_000, 10_000);
+  const added = await Member.join(broker, "new", { T: "*", U: "*" });
+  await send(broker, ["a", "b"]);
+  await broker.pass(10_000, 10_000);
+  assert.deepEqual(await added.pop({ initMode: 1 }), ["a", "b"]);
+});
+
 deployTest("a retry waits for a member that has its topic", async (broker) => {
   const topic = "%RETRY%G";
   const old = await Member.join(broker, "a", { T: "*", [topic]: "*" });
