@@ -41,6 +41,7 @@ import type { GroupDefinitions } from "../groups/group_definitions.ts";
 import type { Groups } from "../groups/groups.ts";
 import { answerAfterDeliveries, deliverWhenStored } from "./deliver.ts";
 import type { GroupStarts } from "./group_starts.ts";
+import { GrowthFence, type GrowthFenceParts } from "./growth_fence.ts";
 import { type HeldPop, type HoldOutcome, holdTimes } from "./hold.ts";
 import {
   type PopTargetOptions,
@@ -55,6 +56,7 @@ import type { PopReader } from "./reader.ts";
 
 export interface PopOptions extends PopTargetOptions, Omit<MemberStartOptions, "groups" | "topics"> {
   groups: Pick<Groups, "find" | "get">;
+  store: MemberStartOptions["store"] & GrowthFenceParts["store"];
   reader: Pick<PopReader, "read" | "isBehind" | "busyKeysTest">;
   lone: Pick<LoneDeliveries, "note">;
   modes: Pick<RequestModes, "isUnordered" | "noteUnordered">;
@@ -207,9 +209,9 @@ class Pop implements HeldPop {
       this.#filter = this.#options.filters.filterOf(consumerGroup, topic, this.subscription);
       const popped = new Popped();
       const mayRead = !isCongested(this.connection) && this.#call.pace?.maxCount !== 0;
-      if (!mayRead) return this.#answerUnread(this.#query(), popped);
+      if (!mayRead) return this.#answerUnread(this.#query(config), popped);
       const isStarted = this.#start(config);
-      const query = this.#query();
+      const query = this.#query(config);
       if (isStarted === false) return this.#answer(query, popped);
       if (isStarted !== true) return void this.#serveAfter(isStarted);
       const arrivals = this.#options.hold.arrivalCount;
@@ -283,7 +285,7 @@ class Pop implements HeldPop {
     return isFromFirst || this.#options.starts.start(config, this.group);
   }
 
-  #query(): PopQuery {
+  #query(config: TopicConfig): PopQuery {
     const { topic, consumerGroup, maxMsgNums, invisibleTime, order, orderByKey, attemptId, renewed } =
       this.#header;
     const holder = holderOf(this.connection.remote, this.#header.receiver, renewed);
@@ -302,6 +304,7 @@ class Pop implements HeldPop {
       isRenewed: renewed ?? false,
       filter: mixed === undefined ? this.#filter : mixed.filter,
       mixed,
+      fence: isOrdered ? GrowthFence.of(this.#options, config, this.group) : undefined,
       popTimeMs: this.#options.cursors.newToken(),
       holder,
       maxAttempts: statedLimitOf(this.#options, this.#header),
@@ -329,6 +332,11 @@ class Pop implements HeldPop {
       : [{ topic, queueId: this.#header.queueId, ifRoom: false }];
     if (isByPriority) {
       normal.sort((a, b) => popsLastQueueFirst ? b.queueId - a.queueId : a.queueId - b.queueId);
+    }
+    // The old queues may free the new ones, by passing messages that the filter rejects.
+    const { fence } = query;
+    if (fence !== undefined) {
+      normal.sort((a, b) => Number(fence.holds(a.queueId)) - Number(fence.holds(b.queueId)));
     }
     const percent = isByPriority ? popFromRetryPercentByPriority : popFromRetryPercent;
     // An ordered group has retries only from before it became ordered, and from resends.

@@ -4,6 +4,7 @@ import type { PoppedQueue } from "../../protocol/pop_receipt.ts";
 import type { GetResult, MessageFilter } from "../../store/types.ts";
 import type { Holder } from "./cursors/lease.ts";
 import type { PopOrder } from "./cursors/selection.ts";
+import type { GrowthFence } from "./growth_fence.ts";
 import type { MixedPop } from "./mixed_pop.ts";
 
 /** No further message is read beyond this size: clients reject frames over 16 MiB. */
@@ -25,6 +26,7 @@ export interface PopQuery {
   readonly filter: MessageFilter | undefined;
   /** If it is set, `filter` also passes the messages of other members. */
   readonly mixed?: MixedPop | undefined;
+  readonly fence?: GrowthFence | undefined;
   /** From `Cursors.newToken`. */
   readonly popTimeMs: number;
   readonly holder?: Holder;

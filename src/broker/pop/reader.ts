@@ -446,7 +446,8 @@ export class PopReader {
     const hasAdvanced = fresh !== undefined && fresh.result.nextBeginOffset > fresh.offset;
     if (!hasAdvanced && pending.size === 0 && goneCount === 0) return void this.#noteLeft(visit, selection);
     const unexamined = hasAdvanced ? placedRecords(fresh.result, offsets) : [];
-    const taken = new Taking(this.#options, query, topic).select(selection, pending, unexamined);
+    const limit = topic === query.topic ? query.fence?.limitOf(queueId) : undefined;
+    const taken = new Taking(this.#options, query, topic).select(selection, pending, unexamined, limit);
     const cursor = known ?? cursors.open(queue, last.offset);
     const from = cursor.next;
     const next = hasAdvanced ? Math.min(fresh.result.nextBeginOffset, selection.stopOffset) : from;
@@ -481,6 +482,7 @@ export class PopReader {
     const { messageCount, nextBeginOffset } = result;
     const isWhole = isNew && messageCount > 0 && nextBeginOffset === offset + messageCount;
     if (!isWhole || !cursor.isOrdered || !looksAhead(query, queue.topic)) return false;
+    if (query.fence?.holds(queue.queueId)) return false;
     const lines = cursor.linesAt(clock.monotonicMs(), true);
     if (!lines.isBusyFor(query.attemptId) || lines.ofKey(NO_KEY) !== undefined) return false;
     const key = commonKeyOf(result);

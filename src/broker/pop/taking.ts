@@ -131,11 +131,15 @@ export class Taking {
     this.#fresh = firstLease(query, options.clock.monotonicMs());
   }
 
-  /** @param pending the pending messages that were read @param unexamined the new ones, in order */
+  /**
+   * @param pending the pending messages that were read @param unexamined the new ones, in order
+   * @param limit the physical offset from which new ones must wait
+   */
   select(
     selection: Selection,
     pending: ReadonlyMap<number, Uint8Array>,
     unexamined: readonly Placed[],
+    limit = Infinity,
   ): Taken {
     const { mixed } = this.#query;
     let left: PropertyText | undefined;
@@ -157,6 +161,10 @@ export class Taking {
     }
     const isLookingAhead = looksAhead(this.#query, this.#topic);
     for (const { offset, block, at } of unexamined) {
+      if (limit < Infinity && requireFrame(block, at, FRAME).physicalOffset >= limit) {
+        selection.stopOffset = offset;
+        break;
+      }
       // Most messages of a backlog only wait, for which their key is enough.
       if (isLookingAhead && selection.setAsideIfBusy(offset, this.#keyOf(messageGroupAt(block, at)))) {
         continue;

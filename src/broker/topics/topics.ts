@@ -13,6 +13,7 @@ import { TOPIC_ATTRIBUTES } from "../../protocol/attributes.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
 import {
   brokerMembersOf,
+  hasOrderedMessages,
   isInheritable,
   Perm,
   type TopicConfig,
@@ -63,6 +64,7 @@ export interface NewTopic {
 export type TopicsListener = (changed: readonly TopicConfig[]) => void;
 
 const MAX_AUTO_CREATED = 100_000;
+const MAX_GROWTHS = 8;
 
 export class Topics {
   /** The queue mappings of static topics. */
@@ -374,8 +376,11 @@ export class Topics {
     return true;
   }
 
-  #put(configs: readonly TopicConfig[], soon = false): void {
-    if (configs.length === 0) return;
+  #put(wanted: readonly TopicConfig[], soon = false): void {
+    if (wanted.length === 0) return;
+    const configs = wanted.map((config) =>
+      withGrowths(config, this.#table.get(config.topicName), this.#clock.nowMs())
+    );
     this.recentChanges.note(configs.map(({ topicName }) => topicName));
     const before = configs.map((config) => this.#table.get(config.topicName));
     const apply = () => configs.forEach((config) => this.#table.set(config.topicName, config));
@@ -422,6 +427,18 @@ export function closedError(topic: string): ResponseError {
     ResponseCode.NO_PERMISSION,
     `the topic ${topic} is closed on this broker, because it was deleted in the catalog; see rmq catalog status`,
   );
+}
+
+/** Keeps the growths of the current configuration, and adds this one. See `pop/growth_fence.ts`. */
+function withGrowths(config: TopicConfig, current: TopicConfig | undefined, timeMs: number): TopicConfig {
+  const { growths: given, ...plain } = config;
+  const growths = [...current?.growths ?? []];
+  const [fromCount, toCount] = [current?.writeQueueNums ?? 0, config.writeQueueNums];
+  if (fromCount > 0 && toCount > fromCount && hasOrderedMessages(config)) {
+    growths.push({ timeMs, fromCount, toCount });
+  }
+  if (growths.length > 0) return { ...plain, growths: growths.slice(-MAX_GROWTHS) };
+  return given === undefined ? config : plain;
 }
 
 function isSame(a: TopicConfig, b: TopicConfig): boolean {

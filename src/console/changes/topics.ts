@@ -12,6 +12,7 @@ import {
   type TopicChange,
   type TopicSettings,
 } from "../../admin/topics/topic_changes.ts";
+import { reorderedBy } from "../../admin/topics/moved_keys.ts";
 import { shortPerm } from "../../admin/topics/topic_facts.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { topicNameProblem } from "../../protocol/topic_name.ts";
@@ -113,6 +114,13 @@ function dedupWarning({ t, observer }: View, { topic, brokers }: TopicChange): s
   );
 }
 
+function orderWarning({ t }: View, groups: readonly string[]): string | false {
+  return groups.length > 0 && t(
+    `Keys move to other queues, so new messages can overtake the backlog of ${groups.join(", ")}.`,
+    `业务键会改用其他队列，新消息可能先于 ${groups.join("、")} 的堆积消息被消费。`,
+  );
+}
+
 function create(view: View): Change {
   const { t, w } = view;
   return {
@@ -137,7 +145,7 @@ function create(view: View): Change {
       return {
         ...planOf(change),
         effect: [`Create topic ${topic} on ${where}`, `在 ${where} 上创建主题 ${topic}`],
-        warnings: [dedupWarning(view, change)],
+        warnings: [dedupWarning(view, change), orderWarning(view, await reorderedBy(cluster, change))],
         apply: (cluster) => answersOf(applyTopicChange(cluster, change)),
       };
     },
@@ -176,6 +184,7 @@ function update(view: View): Change {
         effect: [`Change topic ${topic} on ${where}`, `修改 ${where} 上的主题 ${topic}`],
         warnings: [
           dedupWarning(view, change),
+          orderWarning(view, await reorderedBy(cluster, change)),
           messages > 0 &&
           t(
             `${groups.join(", ")} must still consume ${

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Json } from "../java_json.ts";
-import { asBoolean, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
+import { asArray, asBoolean, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
 
 /** A topic's configuration, as in `topics.json`, registrations and admin requests. [RMQ TopicConfig] */
 export interface TopicConfig {
@@ -23,6 +23,19 @@ export interface TopicConfig {
   readonly wantedReadQueueNums?: number;
   /** Only in rmq: the set has purged the messages that it stored before this time. */
   readonly purgedBeforeMs?: number;
+  /** Only in rmq: the latest times at which a topic of ordered messages has gained write queues. */
+  readonly growths?: readonly Growth[];
+}
+
+export interface Growth {
+  readonly timeMs: number;
+  readonly fromCount: number;
+  readonly toCount: number;
+}
+
+/** Whether producers keep each message group or key of the topic in one queue. */
+export function hasOrderedMessages({ order, attributes }: TopicConfig): boolean {
+  return order || attributes.get("message.type") === "FIFO" || attributes.get("message.type") === "MIXED";
 }
 
 /** The template for automatically created topics. [RMQ TopicValidator.AUTO_CREATE_TOPIC_KEY_TOPIC] */
@@ -93,6 +106,7 @@ export function topicConfigToJson(config: TopicConfig): Record<string, unknown> 
   return {
     attributes: config.attributes,
     ...brokerMembersOf(config),
+    ...config.growths && { growths: config.growths },
     order: config.order,
     perm: config.perm,
     readQueueNums: config.readQueueNums,
@@ -115,7 +129,10 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
     order: asBoolean(object.order, false),
     attributes: asTextMap(object.attributes),
   });
-  return { ...config, ...brokerMembersOf(object) };
+  const growths = asArray(object.growths).map(asObject).map(({ timeMs, fromCount, toCount }) => (
+    { timeMs: asInteger(timeMs, 0), fromCount: asInteger(fromCount, 0), toCount: asInteger(toCount, 0) }
+  ));
+  return { ...config, ...brokerMembersOf(object), ...growths.length > 0 && { growths } };
 }
 
 type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs" | "wantedReadQueueNums";

@@ -34,6 +34,7 @@ import {
   type TopicChange,
   type TopicSettings,
 } from "../../../admin/topics/topic_changes.ts";
+import { reorderedBy } from "../../../admin/topics/moved_keys.ts";
 
 const settingOptions = {
   queues: { short: "q", value: "N", help: "Number of read and write queues per broker" },
@@ -90,7 +91,7 @@ const update = adminCommand({
   name: "update",
   summary: "Change selected settings of a topic",
   help: "A removed queue stays readable until its messages are consumed, except on Apache brokers. Asks to " +
-    "confirm if it has such messages, or if a retention gets shorter.",
+    "confirm if it has such messages, if a backlog may lose its order, or if a retention gets shorter.",
   operands: [topicOperand],
   options: {
     ...brokerOptions,
@@ -159,7 +160,7 @@ const remove = adminCommand({
   },
 });
 
-/** Prompts before shortening a retention, or removing queues with unconsumed messages. @throws Error unless confirmed */
+/** Prompts before shortening a retention, or changing queues with unconsumed messages. @throws Error unless confirmed */
 async function confirmLosses(
   { cluster, surroundings }: Pick<Context, "cluster" | "surroundings">,
   change: TopicChange,
@@ -176,6 +177,11 @@ async function confirmLosses(
   if (atRisk > 0) {
     const what = `${counted(atRisk, "message")} perhaps not yet consumed by ${HIDDEN_GROUPS}`;
     await confirm(surroundings, false, `Remove queues of ${change.topic} that hold ${what}`);
+  }
+  const reordered = await reorderedBy(cluster, change);
+  if (reordered.length > 0) {
+    const effect = `which lets new messages overtake the backlog of ${listed(reordered)}`;
+    await confirm(surroundings, false, `Change the queues of ${change.topic}, ${effect}`);
   }
   const { messages, groups } = await strandedBy(cluster, change);
   if (messages === 0) return;

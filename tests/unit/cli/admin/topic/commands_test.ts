@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { SimpleConsumer } from "../../../../../src/client/mod.ts";
 import { Perm } from "../../../../../src/protocol/bodies/topic_config.ts";
 import { startTestCluster, type TestCluster } from "../../../../harness/cluster.ts";
 import { Rmq, terminal } from "../rmq.ts";
@@ -122,6 +123,30 @@ describe("rmq topic", () => {
     await rmq.ok("topic", "update", "shrunk", "--queues", "4");
     await rmq.ok("offset", "reset", "late", "shrunk", "--to", "latest", "--yes");
     await rmq.ok("topic", "update", "shrunk", "--queues", "2");
+  });
+
+  test("update asks before it lets the messages of a FIFO topic overtake a backlog", async () => {
+    await rmq.ok("topic", "create", "keyed", "--queues", "1", "--type", "FIFO");
+    await rmq.ok("message", "send", "keyed", "first");
+    await rmq.ok("topic", "update", "keyed", "--queues", "2");
+    for (const group of ["pulling", "popping"]) await rmq.ok("group", "create", group);
+    const consumer = new SimpleConsumer({
+      nameServers: rmq.nameServers,
+      group: "popping",
+      subscriptions: { keyed: "*" },
+      from: "first",
+      orderly: true,
+    });
+    for await (const _unacknowledged of consumer) break;
+    await consumer.stop();
+    await rmq.ok("topic", "update", "keyed", "--queues", "3");
+    assert.match(await rmq.fails("topic", "update", "keyed", "--write-queues", "2"), /backlog of popping\?/);
+    await rmq.ok("offset", "reset", "pulling", "keyed", "--to", "earliest", "--yes");
+    assert.match(
+      await rmq.fails("topic", "update", "keyed", "--queues", "4"),
+      /overtake the backlog of pulling\?/,
+    );
+    await rmq.ok("topic", "update", "keyed", "--queues", "4", "--yes");
   });
 
   test("list shows user topics by pattern, all with --all, names with --quiet", async () => {

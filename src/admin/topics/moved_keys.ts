@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+/**
+ * Another number of write queues moves keys to other queues. A broker keeps their order only for groups that pop,
+ * when a topic that no other set has gains queues (`broker/pop/growth_fence.ts`).
+ */
+import { inParallel } from "../../base/loop/in_parallel.ts";
+import { hasOrderedMessages } from "../../protocol/bodies/topic_config.ts";
+import { consumeStats } from "../../requests/offsets.ts";
+import { groupsOfTopic } from "../../requests/topics.ts";
+import { brokersOf, type Cluster } from "../cluster.ts";
+import { lagOf } from "../groups/group_facts.ts";
+import { poppingGroups } from "../groups/group_status.ts";
+import { byName } from "../names.ts";
+import type { TopicChange } from "./topic_changes.ts";
+import { oneTopic } from "./topic_facts.ts";
+
+/** The groups whose backlog later messages may overtake after the change. */
+export async function reorderedBy(cluster: Cluster, { topic, brokers }: TopicChange): Promise<string[]> {
+  const resized = brokers.filter(({ before, after }) =>
+    hasOrderedMessages(after) && after.writeQueueNums !== before?.writeQueueNums
+  );
+  if (resized.length === 0) return [];
+  const asking = cluster.asking();
+  // A new topic has no holders.
+  const holders = await oneTopic(asking, topic, {}).then(({ configs }) => brokersOf(configs), () => []);
+  const isFenced = holders.length === 1 &&
+    resized.every(({ before, after }) =>
+      before !== undefined && after.writeQueueNums > before.writeQueueNums
+    );
+  const answers = await asking.each(
+    holders,
+    async (broker) =>
+      await inParallel(await groupsOfTopic(broker, topic), async (group) => {
+        const { offsetTable } = await consumeStats(broker, group, topic);
+        if ([...offsetTable].every(([, position]) => lagOf(position).lag === 0)) return [];
+        return isFenced && (await poppingGroups([broker], group)).has(group) ? [] : [group];
+      }),
+  );
+  return [...new Set(answers.flatMap(([, groups]) => groups.flat()))].sort(byName);
+}
