@@ -12,6 +12,7 @@ import {
 } from "../../protocol/bodies/whereabouts.ts";
 import { isCopyTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
+import { ResponseError } from "../../protocol/response_error.ts";
 import { isInternalTopic } from "../../protocol/topic_rules.ts";
 import { isSystemGroup } from "../../protocol/topic_name.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
@@ -134,7 +135,11 @@ export async function waitingMessages(
   const answers = await cluster.each(await brokersWith(cluster, query.topic, choice), async (broker) => {
     const fields = waitingRequest.encode(query);
     const search = () => tryJson<WhereaboutsList>(broker, RequestCode.LIST_WAITING_MESSAGES, fields);
-    let list = await search();
+    let list = await search().catch((error) => {
+      // 0.3.0 knows the request, but not every state.
+      if (error instanceof ResponseError && error.message.includes("the state must be")) return undefined;
+      throw error;
+    });
     for (let count = 1; list?.isUnfinished && count < MAX_SEARCHES; count++) list = await search();
     if (list === undefined) {
       throw new Error(`Apache and older versions of rmq can't list ${query.state} messages`);

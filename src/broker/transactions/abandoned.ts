@@ -126,7 +126,8 @@ export class AbandonedTransactions implements LogHolder {
     let bytes = 0;
     for (const entry of entries) {
       const half = await this.#halfAt(entry.offset);
-      if (half === undefined) this.#discard(entry);
+      // No closing record, so that the next start finds a record that was repaired meanwhile.
+      if (half === undefined) this.#table?.close(entry);
       else page.push({ ...entry, half });
       bytes += half?.record.body.length ?? 0;
       if (page.length === PAGE_COUNT || bytes >= PAGE_BYTES) break;
