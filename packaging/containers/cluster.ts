@@ -2,10 +2,11 @@
 /** A cluster with one server in each container. Its settings come from the templates of `rmq cluster init`. */
 import { VERSION } from "../../src/base/version.ts";
 import { ACCOUNTS_FILE } from "../../src/cli/admin/cluster/container_secrets.ts";
-import { descriptionOf, ROUTE_POLL_MS } from "../../src/deploy/description.ts";
+import { descriptionOf } from "../../src/deploy/description.ts";
 import { publicSettingsOf } from "../../src/deploy/server_settings.ts";
 import { type Server, serversOf } from "../../src/deploy/servers.ts";
 import { hostsSite, nameServerAddresses, type Site } from "../../src/deploy/site.ts";
+import { ROUTE_POLL_MS } from "../../src/protocol/client_timing.ts";
 
 export const RMQ_IMAGE = `rmq:${VERSION}`;
 export const ETCD_IMAGE = "quay.io/coreos/etcd:v3.5.21";

@@ -3,6 +3,7 @@
 import { Dispatch } from "../remoting/dispatch.ts";
 import type { Handler } from "../remoting/request.ts";
 import { adminBrokerHandlers } from "./admin/admin_broker.ts";
+import { clusterQueuesOf } from "./clients/cluster_queues.ts";
 import { countUndelayed } from "./quotas/sends.ts";
 import { OffsetFeed } from "./replication/tables/offset_feed.ts";
 import { adminConfigHandlers } from "./admin/admin_config.ts";
@@ -133,7 +134,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
     ...queryAssignmentHandlers({
       clients: parts.clients,
       settings: parts.settings,
-      queuesOf: (topic) => parts.clusterQueues.of(topic),
+      queuesOf: (topic) => clusterQueuesOf(parts.routes, topic),
       modeOf: (topic, group) => parts.pop.modes.get(topic, group),
     }),
     ...consumerOffsetHandlers({

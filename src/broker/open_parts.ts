@@ -7,7 +7,6 @@ import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { Catalog } from "./catalog/catalog.ts";
 import { noteStartSinceRestore, SetReplica } from "./catalog/set_replica.ts";
-import { ClusterQueues } from "./clients/cluster_queues.ts";
 import { openClients } from "./clients/open.ts";
 import { Leftovers } from "./copies/leftovers.ts";
 import { openDedup } from "./dedup/open.ts";
@@ -115,12 +114,12 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   onStop(() => serving.close());
   const { durability, requireMembers } = openDurability(context, store, serving, membership?.replication);
   const registering = openRegistration(context, topics, serving.port, membership?.masterEpoch);
-  const { registration, nameServers, route, haAddress } = registering;
+  const { registration, nameServers, route, routes, haAddress } = registering;
   const unreadable = new UnreadablePlaces({ storeDirectory, commitLogDirectory, files, clock, store });
 
   // Services that append messages of their own.
   const serviceStore = membership?.serviceStore ?? store;
-  const targets = appendTargets(context, serviceStore, durability, route);
+  const targets = appendTargets(context, serviceStore, durability, routes);
   const { delay, timers, asStored } = openSchedule(context, {
     store,
     topics,
@@ -241,7 +240,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   );
   const staticTopics = openStaticTopics(
     context,
-    { topics, route, filterOf: clients.wanted.ownFilterOf },
+    { topics, routes, filterOf: clients.wanted.ownFilterOf },
     hold,
   );
   keepQueuesReadable(context, { store, topics, offsets });
@@ -341,7 +340,6 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     rules,
     coldReads,
     staticTopics,
-    clusterQueues: new ClusterQueues(clock, route),
     dedup,
     diagnostics,
     health,

@@ -24,9 +24,6 @@ export const SET_SIZES: Readonly<Record<Layout, number>> = {
   "2m-2s-sync": 2,
 };
 
-/** By then clients with default settings have polled their routes. */
-export const ROUTE_POLL_MS = 35_000;
-
 const text = v.pipe(v.string(), v.regex(/^\P{Cc}+$/u, "must be one line of text"));
 /** Names become parts of file names and of systemd's unit names. */
 const name = v.pipe(v.string(), v.regex(/^[a-z\d][\w-]{0,39}$/i, "must be 1 to 40 letters, digits, _ and -"));

@@ -1,17 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the gRPC server serves: the broker that it is part of, or a whole cluster behind `rmq proxy`. */
-import { strictPolicy } from "../base/loop/refreshed.ts";
 import type { Operations } from "../broker/operations.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import type { LentRequests } from "../access/lending.ts";
-import { type RoutePolicy, TopicRoutes } from "./topic_routes.ts";
+import { type RoutePolicy, TopicRoutes } from "../requests/topic_routes.ts";
 
-/**
- * A broker fails rather than give out an old route: clients then keep their last one, and with it the order of
- * message groups.
- */
 const ROUTE_POLICY: RoutePolicy = {
-  ...strictPolicy(1000),
+  freshMs: 1000,
+  staleMs: 1000,
+  maxCount: 10_000,
   keepsUnlistedMs: 0,
   needsConfig: false,
 };

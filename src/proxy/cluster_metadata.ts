@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What a proxy knows of the cluster's topics and groups. */
 import { Refreshed } from "../base/loop/refreshed.ts";
-import { LOOKUP_TIMEOUT_MS, type RoutePolicy, type RouteSource, TopicRoutes } from "../grpc/topic_routes.ts";
+import { ROUTE_POLL_MS } from "../protocol/client_timing.ts";
+import {
+  LOOKUP_TIMEOUT_MS,
+  type RoutePolicy,
+  type RouteSource,
+  TopicRoutes,
+} from "../requests/topic_routes.ts";
 import {
   decodeGroupConfig,
   type GroupConfig,
@@ -12,13 +18,11 @@ import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import { refused } from "../protocol/response_error.ts";
 
-/** Busy topics never wait for a lookup, and brokers stay in use while the name servers are down. */
+/** Busy topics never wait for a lookup. */
 const POLICY: RoutePolicy = {
   freshMs: 3000,
   staleMs: 30_000,
-  fallsBack: true,
-  // Apache brokers register every 30 s.
-  keepsUnlistedMs: 35_000,
+  keepsUnlistedMs: ROUTE_POLL_MS,
   needsConfig: true,
   maxCount: 100_000,
 };
@@ -31,7 +35,7 @@ export class ClusterMetadata {
   constructor(source: RouteSource) {
     this.topics = new TopicRoutes(source, POLICY);
     this.#askBroker = source.askBroker;
-    this.#groups = new Refreshed(source.clock, POLICY);
+    this.#groups = new Refreshed(source.clock, { ...POLICY, fallsBack: true });
   }
 
   group(name: string): GroupConfig | undefined {

@@ -4,7 +4,7 @@ import type { LentRequests } from "../access/lending.ts";
 import { coalesced } from "../base/loop/coalesced.ts";
 import { inParallel } from "../base/loop/in_parallel.ts";
 import { reasonOf } from "../broker/operations.ts";
-import type { TopicRoutes } from "../grpc/topic_routes.ts";
+import type { TopicRoutes } from "../requests/topic_routes.ts";
 import {
   MAX_DETAIL_LENGTH,
   type RefusedSends,

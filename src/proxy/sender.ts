@@ -9,9 +9,10 @@ import { type Clock, sleep } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
 import { resultOf } from "../broker/call.ts";
 import type { SendCall, SendResult } from "../broker/operations.ts";
+import { MASTER_WAIT_MS } from "../protocol/client_timing.ts";
 import { refusal } from "../requests/answer.ts";
 import type { Backend } from "../grpc/backend.ts";
-import type { Master, TopicRoutes } from "../grpc/topic_routes.ts";
+import type { Master, TopicRoutes } from "../requests/topic_routes.ts";
 import { EXCEEDED_FIELD, onBehalfOf } from "../protocol/bodies/quotas.ts";
 import { encodeSendV2, sendOutcomeOf, type SendRequest, sendResponse } from "../protocol/headers/send.ts";
 import { parseProperties, Property } from "../protocol/message/properties.ts";
@@ -30,8 +31,6 @@ const MAX_IN_FLIGHT_BYTES = 256 << 20;
 /** What a send holds besides its body and properties. */
 const SEND_OVERHEAD_BYTES = 2048;
 
-/** Clients wait 3 s for a response. */
-const PATIENCE_MS = 2500;
 const RETRY_MS = 100;
 /** From a member that is not master, and from a new master whose slaves have not joined it (`minInSyncReplicas`). */
 const PASSING_CODES: readonly number[] = [ResponseCode.SERVICE_NOT_AVAILABLE, ResponseCode.SYSTEM_ERROR];
@@ -79,7 +78,7 @@ export class ProxySender {
       throw this.#counted(send, origin, new ResponseError(ResponseCode.SYSTEM_BUSY, remark));
     }
     const byteCount = body.length + send.properties.length + SEND_OVERHEAD_BYTES;
-    const endMs = this.#clock.monotonicMs() + PATIENCE_MS;
+    const endMs = this.#clock.monotonicMs() + MASTER_WAIT_MS;
     this.#inFlightBytes += byteCount;
     try {
       // A message with a group must not overtake those that wait.

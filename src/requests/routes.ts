@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { splitAddresses } from "../base/net/addresses.ts";
 import { type Clock } from "../base/loop/clock.ts";
-import { Refreshed, type RefreshPolicy } from "../base/loop/refreshed.ts";
 import { systemClock } from "../base/loop/system_clock.ts";
 import { MASTER_ID, mastersOf, type TopicRouteData } from "../protocol/bodies/topic_route.ts";
 import { isReadable } from "../protocol/bodies/topic_config.ts";
@@ -9,6 +8,7 @@ import { writableQueueCount } from "../protocol/topic_rules.ts";
 import type { RemotingClient } from "../remoting/client.ts";
 import { RemotingIoError } from "../remoting/errors.ts";
 import { NameServerApi } from "./name_server_api.ts";
+import { RouteCache, type RouteLimits } from "./route_cache.ts";
 
 /** A queue and its broker's current address. */
 export interface RoutedQueue {
@@ -20,32 +20,32 @@ export interface RoutedQueue {
 }
 
 /** The application chooses the topics, so their number needs no limit. */
-const POLICY: RefreshPolicy = { freshMs: 30_000, staleMs: 60_000, fallsBack: true, maxCount: Infinity };
+const LIMITS: RouteLimits = { freshMs: 30_000, staleMs: 60_000, maxCount: Infinity };
 
 /** A cache of topic routes, with failover between name servers. */
 export class Routes {
   #client: RemotingClient;
   #nameServers: readonly string[];
   #current = 0;
-  #routes: Refreshed<TopicRouteData>;
+  #routes: RouteCache;
 
   /** @param nameServers `host:port` items separated by `;` */
   constructor(client: RemotingClient, nameServers: string, clock: Clock = systemClock) {
     this.#client = client;
-    this.#routes = new Refreshed(clock, POLICY);
+    const lookUp = async (topic: string) =>
+      await this.ask((nameServer) => nameServer.topicRoute(topic)) ?? this.#routes.get(topic);
+    this.#routes = new RouteCache(clock, lookUp, LIMITS);
     this.#nameServers = splitAddresses(nameServers);
     if (this.#nameServers.length === 0) throw new Error("no name server address given");
   }
 
   /**
    * The route of a topic; undefined if none was ever found. A cached route stays until it is replaced,
-   * because brokers keep working while name servers are down or have just restarted.
+   * because a name server that has just restarted may not know it yet.
    * @throws RemotingIoError
    */
   route(topic: string): Promise<TopicRouteData | undefined> {
-    return this.#routes.read(topic, async () => {
-      return await this.ask((nameServer) => nameServer.topicRoute(topic)) ?? this.#routes.get(topic);
-    });
+    return this.#routes.read(topic);
   }
 
   /** Forces a refresh on the next use. */

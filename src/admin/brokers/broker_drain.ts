@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Redirects producers away from a broker, and back. */
 import { setTimeout } from "node:timers/promises";
+import { ROUTE_POLL_MS } from "../../protocol/client_timing.ts";
 import { brokerState } from "./broker_state.ts";
 import { runtimeInfo } from "../../requests/brokers.ts";
 import { describeError } from "../checks/sentences.ts";
@@ -16,9 +17,6 @@ import { ResponseError } from "../../protocol/response_error.ts";
 
 const POLL_MS = 1000;
 const MOVE_POLL_MS = 200;
-
-/** Clients refresh routes every 30 seconds, and may send to a drained broker until then. */
-const OLD_ROUTES_MS = 35_000;
 
 /** A topic that is writable on every broker, so its route shows which brokers are drained. */
 const COMMON_TOPIC = "SELF_TEST_TOPIC";
@@ -141,7 +139,7 @@ export async function untilEmpty(
     const { logMaxOffset } = brokerState(await runtimeInfo(master));
     const lag = await onlineLag(master);
     const isQuiet = logMaxOffset === logEnd;
-    const mayComeMore = performance.now() < drainedMs + OLD_ROUTES_MS && await hasProducers(master);
+    const mayComeMore = performance.now() < drainedMs + ROUTE_POLL_MS && await hasProducers(master);
     if (lag === 0 && isQuiet && !mayComeMore) {
       await requireDrained(cluster, master.name);
       return true;

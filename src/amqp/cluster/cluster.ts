@@ -10,14 +10,20 @@ import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { SystemTopic } from "../../protocol/topic_name.ts";
 import { DelegatingClient, type Lender } from "../../access/lending.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
+import { RouteCache, type RouteLimits } from "../../requests/route_cache.ts";
 import { type Master, postable, type ServiceCall, type TopicInfo, type WorkerSettings } from "../channel.ts";
 import { AmqpError, Condition } from "../wire/errors.ts";
 import { splitAddress } from "../wire/terminus.ts";
 import { createTopic } from "./create_topic.ts";
 import { topicOf } from "./names.ts";
 
-const ROUTE_POLICY: RefreshPolicy = { freshMs: 2000, staleMs: 10_000, fallsBack: true, maxCount: 10_000 };
-const PREFIXED_POLICY: RefreshPolicy = { ...ROUTE_POLICY, freshMs: 60_000, staleMs: Infinity };
+const ROUTE_LIMITS: RouteLimits = { freshMs: 2000, staleMs: 10_000, maxCount: 10_000 };
+const PREFIXED_POLICY: RefreshPolicy = {
+  freshMs: 60_000,
+  staleMs: Infinity,
+  fallsBack: true,
+  maxCount: 10_000,
+};
 /** How long a send waits for the replacement of a stale route. */
 const STALE_ROUTE_WAIT_MS = 1000;
 const REGISTER_POLL_MS = 100;
@@ -28,7 +34,7 @@ export class AmqpCluster {
   readonly #clock: Clock;
   readonly #ask: ServiceCall;
   readonly #settings: () => WorkerSettings;
-  readonly #routes: Refreshed<TopicInfo>;
+  readonly #routes: RouteCache<TopicInfo>;
   /** By an address with a prefix: whether a topic has all of it as its name. */
   readonly #prefixed: Refreshed<boolean>;
   #client: DelegatingClient | undefined;
@@ -37,7 +43,7 @@ export class AmqpCluster {
 
   constructor(clock: Clock, ask: ServiceCall, settings: () => WorkerSettings) {
     this.#clock = clock;
-    this.#routes = new Refreshed(clock, ROUTE_POLICY);
+    this.#routes = new RouteCache(clock, (name) => this.#fetch(name), ROUTE_LIMITS);
     this.#prefixed = new Refreshed(clock, PREFIXED_POLICY);
     this.#ask = ask;
     this.#settings = settings;
@@ -68,14 +74,14 @@ export class AmqpCluster {
   topic(name: string): TopicInfo | Promise<TopicInfo> {
     const known = this.#routes.get(name);
     if (known === undefined) return this.lookUp(name);
-    void this.#routes.load(name, () => this.#fetch(name));
+    void this.#routes.load(name);
     return known;
   }
 
   /** Like `topic`, but waits for the current route. */
   async lookUp(name: string): Promise<TopicInfo> {
     this.#routes.expire(name);
-    const info = (await this.#routes.read(name, () => this.#fetch(name)))!;
+    const info = (await this.#routes.read(name))!;
     if (info.masters.length === 0) this.forget(name);
     return info;
   }
@@ -168,7 +174,7 @@ export class AmqpCluster {
   async #recent(name: string): Promise<TopicInfo> {
     const known = this.#routes.get(name);
     if (known === undefined) return await this.lookUp(name);
-    const replacing = this.#routes.load(name, () => this.#fetch(name));
+    const replacing = this.#routes.load(name);
     if (replacing !== undefined) await atMost(this.#clock, STALE_ROUTE_WAIT_MS, replacing);
     return this.#routes.get(name) ?? known;
   }
@@ -180,7 +186,7 @@ export class AmqpCluster {
       this.nearest(masters);
   }
 
-  /** A known route stays until it is replaced: brokers keep working while name servers are down or restart. */
+  /** Without a name server, the broker answers with only itself, which must not replace a known route. */
   async #fetch(name: string): Promise<TopicInfo> {
     const found = await this.#ask("topic", name);
     const isWhole = found.problem === undefined && found.masters.length > 0;

@@ -22,6 +22,8 @@ const EVICTION_CHOICES = 64;
 interface Entry<V> {
   value: V | undefined;
   fetchedMs: number;
+  /** The error of the last fetch, if it has failed. */
+  failure?: unknown;
   fetching: Promise<void> | undefined;
 }
 
@@ -58,6 +60,12 @@ export class Refreshed<V> {
     return entry.value;
   }
 
+  /** @throws the error of the last fetch, if `get` only falls back on an older value */
+  requireCurrent(key: string): void {
+    const failure = this.#entries.get(key)?.failure;
+    if (failure !== undefined) throw failure;
+  }
+
   /** Makes the next `load` fetch the value. */
   markStale(key: string): void {
     const entry = this.#entries.get(key);
@@ -89,7 +97,9 @@ export class Refreshed<V> {
   async #fetch(entry: Entry<V>, fetch: Fetch<V>): Promise<void> {
     try {
       entry.value = await fetch();
+      entry.failure = undefined;
     } catch (error) {
+      entry.failure = error;
       if (entry.value === undefined || !this.#policy.fallsBack) throw error;
     }
     entry.fetchedMs = entry.value === undefined ? -Infinity : this.#clock.monotonicMs();

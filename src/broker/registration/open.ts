@@ -4,6 +4,7 @@ import { atMost } from "../../base/loop/at_most.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import type { RegisterBrokerResponse } from "../../protocol/headers/register_broker.ts";
 import { formatAddress } from "../../remoting/connection.ts";
+import { RouteCache } from "../../requests/route_cache.ts";
 import type { BrokerContext } from "../context.ts";
 import { NameServerLookup } from "./name_server_lookup.ts";
 import { type RegisteredTopics, Registration } from "./registration.ts";
@@ -62,6 +63,7 @@ export function openRegistration(
     nameServerEvents: events,
     nameServers: () => registration.nameServers.map(({ address }) => address),
     route: (topic: string) => registration.route(topic),
+    routes: new RouteCache(clock, (topic) => registration.route(topic)),
     // The ports open before the first name server is connected.
     clusterInfo: () => started.promise.then(() => registration.clusterInfo()),
     absentBrokers: () => registration.absentBrokers(),

@@ -11,7 +11,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { readableQueueCount } from "../../protocol/topic_rules.ts";
 import type { Backend, Queues } from "../backend.ts";
-import type { Master } from "../topic_routes.ts";
+import type { Master } from "../../requests/topic_routes.ts";
 
 type Pop = Parameters<Queues["pop"]>[0];
 type LitePop = Parameters<Queues["popLite"]>[0];

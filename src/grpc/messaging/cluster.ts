@@ -25,7 +25,7 @@ import { refused } from "../../protocol/response_error.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
 import { parseAddress } from "../../remoting/host_address.ts";
 import type { Backend } from "../backend.ts";
-import type { RoutedTopic } from "../topic_routes.ts";
+import type { RoutedTopic } from "../../requests/topic_routes.ts";
 import { NewTopics } from "./new_topics.ts";
 import { topicNotFound } from "./resources.ts";
 import { OK, OUTCOMES, type Status } from "./status.ts";
@@ -148,7 +148,11 @@ export class GrpcEndpoints {
   async #routeOrFirst(topic: string): Promise<RoutedTopic["masters"]> {
     await this.newTopics.creationOf(topic);
     const creators = await this.newTopics.creatorsOf(topic);
-    return creators.length > 0 ? creators : (await this.#route(topic)).masters;
+    if (creators.length > 0) return creators;
+    const { masters } = await this.#route(topic);
+    // A broker gives out no old route: clients then keep their last one, and with it the order of message groups.
+    if (this.#broker.local !== undefined) this.#broker.routes.requireCurrent(topic);
+    return masters;
   }
 
   async #route(topic: string): Promise<RoutedTopic> {

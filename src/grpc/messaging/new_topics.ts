@@ -12,7 +12,7 @@ import { RequestCode } from "../../protocol/request_code.ts";
 import { writableQueueCount } from "../../protocol/topic_rules.ts";
 import type { Backend } from "../backend.ts";
 import { MessageType } from "../generated/definition_pb.ts";
-import { LOOKUP_TIMEOUT_MS, type Master } from "../topic_routes.ts";
+import { LOOKUP_TIMEOUT_MS, type Master } from "../../requests/topic_routes.ts";
 
 const MAX_REMEMBERED = 100_000;
 /** Clients ask for their routes every 30 s. */

@@ -3,16 +3,15 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
-import { Refreshed, type RefreshPolicy } from "../../base/loop/refreshed.ts";
+import { ROUTE_POLL_MS } from "../../protocol/client_timing.ts";
+import { RouteCache, type RouteLimits } from "../../requests/route_cache.ts";
 import type { Routes } from "../../requests/routes.ts";
 import { DEFAULT_TOPIC } from "../../protocol/bodies/topic_config.ts";
 import { MASTER_ID, type TopicRouteData } from "../../protocol/bodies/topic_route.ts";
 
 const logger = getLogger(["rmq", "remoting"]);
 
-const ROUTE_POLICY: RefreshPolicy = { freshMs: 3000, staleMs: 60_000, fallsBack: true, maxCount: 100_000 };
-/** A restarted name server lists an Apache broker again within 30 s. */
-const KEEPS_UNLISTED_MS = 35_000;
+const ROUTE_LIMITS: RouteLimits = { freshMs: 3000, staleMs: 60_000, maxCount: 100_000 };
 /** However many clients miss a broker, the name servers are asked no more often. */
 const MIN_REFRESH_MS = 50;
 
@@ -28,7 +27,7 @@ export class Directory {
   readonly #clock: Clock;
   readonly #nameServers: Pick<Routes, "ask">;
   readonly #sets = new Map<string, BrokerSet & { readonly listedMs: number }>();
-  readonly #routes: Refreshed<TopicRouteData>;
+  readonly #routes: RouteCache;
   #refreshing: Promise<void> | undefined;
   #refreshedMs = -Infinity;
   /** The last failure, so that it is logged once. */
@@ -37,7 +36,7 @@ export class Directory {
   constructor(clock: Clock, nameServers: Pick<Routes, "ask">) {
     this.#clock = clock;
     this.#nameServers = nameServers;
-    this.#routes = new Refreshed(clock, ROUTE_POLICY);
+    this.#routes = new RouteCache(clock, (topic) => this.#lookUp(topic), ROUTE_LIMITS);
   }
 
   /** Sorted. Never rejects. */
@@ -53,12 +52,12 @@ export class Directory {
   /** The route as the name servers have it now, or else the last known one. */
   currentRoute(topic: string): Promise<TopicRouteData | undefined> {
     this.#routes.expire(topic);
-    return this.#route(topic);
+    return this.#routes.read(topic);
   }
 
   /** The sets that have any of the topics, sorted by name. Never rejects. */
   async namesOf(topics: readonly string[]): Promise<string[]> {
-    const routes = await Promise.all(topics.map((topic) => this.#route(topic).catch(() => undefined)));
+    const routes = await Promise.all(topics.map((topic) => this.#routes.read(topic).catch(() => undefined)));
     const names = routes.flatMap((route) => route?.brokerDatas ?? []).map(({ brokerName }) => brokerName);
     return [...new Set(names)].sort();
   }
@@ -82,16 +81,14 @@ export class Directory {
     return this.#refreshing;
   }
 
-  #route(topic: string): Promise<TopicRouteData | undefined> {
-    return this.#routes.read(topic, async () => {
-      const route = await this.#nameServers.ask((nameServer) => nameServer.topicRoute(topic));
-      // A client uses a new set as soon as it has the route.
-      if (route?.brokerDatas.some(({ brokerName }) => !this.#sets.has(brokerName))) {
-        this.#refreshedMs = -Infinity;
-        await this.refresh();
-      }
-      return route;
-    });
+  async #lookUp(topic: string): Promise<TopicRouteData | undefined> {
+    const route = await this.#nameServers.ask((nameServer) => nameServer.topicRoute(topic));
+    // A client uses a new set as soon as it has the route.
+    if (route?.brokerDatas.some(({ brokerName }) => !this.#sets.has(brokerName))) {
+      this.#refreshedMs = -Infinity;
+      await this.refresh();
+    }
+    return route;
   }
 
   async #listSets(): Promise<void> {
@@ -104,7 +101,7 @@ export class Directory {
       this.#sets.set(name, { master, slave, enableActingMaster, listedMs });
     }
     for (const [name, set] of this.#sets) {
-      if (listedMs - set.listedMs > KEEPS_UNLISTED_MS) this.#sets.delete(name);
+      if (listedMs - set.listedMs > ROUTE_POLL_MS) this.#sets.delete(name);
     }
   }
 

@@ -5,6 +5,7 @@
  */
 import { type Clock, sleep } from "../../base/loop/clock.ts";
 import { messageOf } from "../../base/message_of.ts";
+import { MASTER_WAIT_MS } from "../../protocol/client_timing.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { bodyLength } from "../../remoting/codec.ts";
@@ -12,8 +13,6 @@ import type { Command, OutgoingRequest, Response } from "../../remoting/command.
 import type { Connection } from "../../remoting/connection.ts";
 import type { Directory } from "./directory.ts";
 
-/** Clients wait 3 s for a response. */
-const PATIENCE_MS = 2500;
 /** How long after the loss of a master requests wait for an election. Later they fail at once, and go elsewhere. */
 const SETTLING_MS = 5000;
 const RETRY_MS = 100;
@@ -182,7 +181,7 @@ export class Link {
     const mayElect = this.#options.directory.get(this.#name)?.slave !== undefined;
     const isPatient = mayElect && !this.#isClosed && nowMs - (this.#lostMs ?? nowMs) < SETTLING_MS;
     for (const call of this.#waiting.splice(0)) {
-      const isInTime = nowMs - call.arrivedMs < PATIENCE_MS;
+      const isInTime = nowMs - call.arrivedMs < MASTER_WAIT_MS;
       if (this.#takes(call)) this.#write(call);
       else if (isPatient && isInTime) this.#waiting.push(call);
       else {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { Clock } from "../../../base/loop/clock.ts";
-import { Refreshed, strictPolicy } from "../../../base/loop/refreshed.ts";
 import { mastersOf, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
 import { javaHashCode } from "../../../protocol/message/java_string.ts";
 import { writableQueueCount } from "../../../protocol/topic_rules.ts";
+import type { RouteCache } from "../../../requests/route_cache.ts";
 
 /** A master in the cluster that accepts messages for a topic. */
 export interface EscapeTarget {
@@ -17,12 +17,9 @@ export interface EscapeRoutesOptions {
   clusterName: string;
   /** This broker's name, which is never a target. */
   brokerName: string;
-  /** Asks a name server; undefined if the topic has no route. Rejects if no name server responds. */
-  route: (topic: string) => Promise<TopicRouteData | undefined>;
+  routes: RouteCache;
 }
 
-/** How long a route is cached. */
-const FRESH_MS = 5000;
 const MAX_AFFINITY_KEYS = 10_000;
 /** A sticky target is replaced after failing for this long: splitting messages beats not storing them. */
 const MAX_FAILING_MS = 5000;
@@ -36,24 +33,23 @@ interface Chosen {
 /** Chooses the masters to which messages are forwarded. */
 export class EscapeRoutes {
   readonly #options: EscapeRoutesOptions;
-  readonly #known: Refreshed<readonly EscapeTarget[]>;
   /** The sticky target for each affinity key. */
   readonly #chosen = new Map<string, Chosen>();
   #turn = 0;
 
   constructor(options: EscapeRoutesOptions) {
     this.#options = options;
-    this.#known = new Refreshed(options.clock, strictPolicy(FRESH_MS));
   }
 
-  /** The other masters of a topic, sorted by name. Rejects if no name server responds. */
+  /** The other masters of a topic, sorted by name. Rejects if its route is unknown. */
   async targets(topic: string): Promise<readonly EscapeTarget[]> {
-    return await this.#known.read(topic, () => this.#ask(topic)) ?? [];
+    const route = await this.#options.routes.read(topic);
+    return route === undefined ? [] : targetsOf(route, this.#options);
   }
 
-  /** Drops the cached route. */
-  forget(topic: string): void {
-    this.#known.forget(topic);
+  /** Makes the next use look the route up. */
+  expire(topic: string): void {
+    this.#options.routes.expire(topic);
   }
 
   /** The targets in round-robin order. */
@@ -85,11 +81,6 @@ export class EscapeRoutes {
     if (chosen?.brokerName !== brokerName) return;
     if (isTaken) chosen.refusesSinceMs = undefined;
     else chosen.refusesSinceMs ??= this.#options.clock.monotonicMs();
-  }
-
-  async #ask(topic: string): Promise<readonly EscapeTarget[]> {
-    const route = await this.#options.route(topic);
-    return route === undefined ? [] : targetsOf(route, this.#options);
   }
 }
 

@@ -53,7 +53,7 @@ export class EscapeSender {
       } catch (error) {
         failure = error;
         if (message.affinityKey !== undefined) routes.noteAnswer(target, message.affinityKey, false);
-        for (const topic of [message.topic, ...message.fallbackTopics]) routes.forget(topic);
+        for (const topic of [message.topic, ...message.fallbackTopics]) routes.expire(topic);
       }
     }
     throw failure;

@@ -37,7 +37,7 @@ export function appendTargets(
   { settings, clock, delegatingClient, isSlave }: BrokerContext,
   store: MessageStore,
   durability: Durability,
-  route: NameServers["route"],
+  routes: NameServers["routes"],
 ): AppendTargets {
   const { clusterName, brokerName, brokerId, slaveActingMaster, remoteEscape } = settings();
   if (!isSlave || !slaveActingMaster || !remoteEscape) {
@@ -46,7 +46,7 @@ export function appendTargets(
   }
   const sender = new EscapeSender({
     client: delegatingClient,
-    routes: new EscapeRoutes({ clock, clusterName, brokerName, route }),
+    routes: new EscapeRoutes({ clock, clusterName, brokerName, routes }),
     reviveTopic: reviveTopicOf(clusterName),
     group: `InnerProducerGroup_${brokerName}_${brokerId}`,
   });

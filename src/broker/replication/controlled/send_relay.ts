@@ -11,6 +11,7 @@ import type { LentRequests } from "../../../access/lending.ts";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import { onBehalfOf, QUOTA_USER_FIELD } from "../../../protocol/bodies/quotas.ts";
+import { MASTER_WAIT_MS } from "../../../protocol/client_timing.ts";
 import { FORWARDED_FIELD, HAND_OVER_FIELD } from "../../../protocol/headers/member.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
@@ -21,8 +22,6 @@ import type { Request } from "../../../remoting/request.ts";
 import { withoutCredentials } from "../../../remoting/signature.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 
-/** Clients wait 3 s for a response. */
-const HOLD_MS = 2500;
 const MAX_HELD_BYTES = 64 << 20;
 /** What a held request takes besides its body and fields. */
 const REQUEST_OVERHEAD_BYTES = 2048;
@@ -197,7 +196,7 @@ export class SendRelay {
       return request.respond(unavailable(`${CHANGING}, and too many bytes are waiting for that`));
     }
     if (this.#held.length === 0 && isForwarded) onHint();
-    this.#held.push({ request, port, byteCount, endMs: clock.monotonicMs() + HOLD_MS });
+    this.#held.push({ request, port, byteCount, endMs: clock.monotonicMs() + MASTER_WAIT_MS });
     this.#heldBytes += byteCount;
     this.#timer ??= clock.after(LOOK_MS, () => this.#release());
   }

@@ -7,7 +7,7 @@ const TRIM_INTERVAL_MS = 300_000;
 
 export function openStaticTopics(
   context: BrokerContext,
-  { topics, route, filterOf }: { topics: Topics } & Pick<StaticTopicsOptions, "route" | "filterOf">,
+  { topics, routes, filterOf }: { topics: Topics } & Pick<StaticTopicsOptions, "routes" | "filterOf">,
   hold: { wakeTopic(topic: string): void },
 ): StaticTopics {
   const staticTopics = new StaticTopics({
@@ -15,7 +15,7 @@ export function openStaticTopics(
     clock: context.clock,
     client: context.delegatingClient,
     topics,
-    route,
+    routes,
     filterOf,
   });
   if (!context.isSlave) {

@@ -3,39 +3,36 @@
 import type { LentRequests } from "../../../access/lending.ts";
 import type { Clock } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
-import { Refreshed, strictPolicy } from "../../../base/loop/refreshed.ts";
 import type { MappingItem } from "../../../protocol/bodies/topic_queue_mapping.ts";
-import { MASTER_ID, type TopicRouteData } from "../../../protocol/bodies/topic_route.ts";
+import { MASTER_ID } from "../../../protocol/bodies/topic_route.ts";
 import type { Fields } from "../../../protocol/header.ts";
 import { refused } from "../../../protocol/response_error.ts";
+import type { RouteCache } from "../../../requests/route_cache.ts";
 import type { PhysicalResponse } from "./logical_queue.ts";
 
-const ROUTE_FRESH_MS = 5000;
 /** Apache's default for `forwardTimeout`. */
 const TIMEOUT_MS = 3000;
 
 export interface OtherBrokersOptions {
   clock: Clock;
   client: LentRequests;
-  route: (topic: string) => Promise<TopicRouteData | undefined>;
+  routes: RouteCache;
 }
 
 export class OtherBrokers {
   readonly #client: OtherBrokersOptions["client"];
-  readonly #route: OtherBrokersOptions["route"];
-  readonly #routes: Refreshed<TopicRouteData>;
+  readonly #routes: RouteCache;
 
-  constructor({ clock, client, route }: OtherBrokersOptions) {
+  constructor({ client, routes }: OtherBrokersOptions) {
     this.#client = client;
-    this.#route = route;
-    this.#routes = new Refreshed(clock, strictPolicy(ROUTE_FRESH_MS));
+    this.#routes = routes;
   }
 
   /** Asks the item's master, or a slave if there is none. @throws ResponseError if there is no response */
   async ask(topic: string, item: MappingItem, code: number, given?: Fields): Promise<PhysicalResponse> {
     const { bname, queueId } = item;
     try {
-      const route = await this.#routes.read(topic, () => this.#route(topic));
+      const route = await this.#routes.read(topic);
       const members = route?.brokerDatas.find(({ brokerName }) => brokerName === bname)?.brokerAddrs;
       const address = members?.get(MASTER_ID) ?? [...members?.values() ?? []][0];
       if (address === undefined) throw new Error("it is not in the topic's route");

@@ -2,8 +2,8 @@
 /** The options of the commands that work on hosts, and the `Fleet` that they describe. */
 import { parseDuration } from "../../../base/text/time_text.ts";
 import { UsageError } from "../../../base/usage_error.ts";
-import { ROUTE_POLL_MS } from "../../../deploy/description.ts";
 import { Fleet } from "../../../deploy/fleet.ts";
+import { ROUTE_POLL_MS } from "../../../protocol/client_timing.ts";
 import type { Options } from "../../command/args.ts";
 import { confirm } from "../../command/confirm.ts";
 import { type Context, yesOption } from "../command.ts";

@@ -7,6 +7,7 @@ import { rmqCommand } from "../../../base/text/command_line.ts";
 import { printable } from "../../../base/text/printable.ts";
 import { replaceFile } from "../../../base/os/replace_file.ts";
 import { UsageError } from "../../../base/usage_error.ts";
+import { ROUTE_POLL_MS } from "../../../protocol/client_timing.ts";
 import type { Given, Options } from "../../command/args.ts";
 import { adminCommand, numberOption } from "../command.ts";
 import {
@@ -15,7 +16,6 @@ import {
   type Layout,
   LAYOUTS,
   readDocument,
-  ROUTE_POLL_MS,
   SET_SIZES,
   textOf,
 } from "../../../deploy/description.ts";

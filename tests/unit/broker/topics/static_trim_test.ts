@@ -25,8 +25,8 @@ test("the oldest physical queue is forgotten only when its master says that it h
         code: 0,
         fields: { offset: `${code === RequestCode.GET_MIN_OFFSET ? minOffset : 5}` },
       });
-    const route = () => Promise.resolve({ brokerDatas: [{ brokerName: "a", brokerAddrs }] });
-    const options = { clock, client: { request }, route, topics: { mappings, touch() {} }, isSlave: false };
+    const routes = { read: () => Promise.resolve({ brokerDatas: [{ brokerName: "a", brokerAddrs }] }) };
+    const options = { clock, client: { request }, routes, topics: { mappings, touch() {} }, isSlave: false };
     await new StaticTopics(options as unknown as StaticTopicsOptions).trim();
     return new Mappings(files, clock, "/config").get("T")!.hostedQueues.get(0)!.map(({ bname }) => bname);
   };

@@ -10,6 +10,7 @@ import { ResponseCode } from "../../../../../src/protocol/response_code.ts";
 import { ResponseError } from "../../../../../src/protocol/response_error.ts";
 import type { Command, OutgoingRequest } from "../../../../../src/remoting/command.ts";
 import { RemotingIoError } from "../../../../../src/remoting/errors.ts";
+import { RouteCache } from "../../../../../src/requests/route_cache.ts";
 import { ManualClock } from "../../../../harness/manual_clock.ts";
 import { MemoryConnection } from "../../../../harness/memory_connection.ts";
 import { draft } from "../../../../harness/store.ts";
@@ -54,7 +55,7 @@ function newSender(topics: Record<string, TopicRouteData>) {
     clock,
     clusterName: "C",
     brokerName: "broker-a",
-    route: (topic) => (asked.push(topic), Promise.resolve(topics[topic])),
+    routes: new RouteCache(clock, (topic) => (asked.push(topic), Promise.resolve(topics[topic]))),
   });
   const sender = new EscapeSender({
     routes,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The masters of the cluster's topics, and each topic's configuration, for a broker and for a proxy. */
+import type { Clock } from "../base/loop/clock.ts";
 import { messageOf } from "../base/message_of.ts";
-import type { Operations } from "../broker/operations.ts";
 import { Perm, type TopicConfig, topicConfigFromJson } from "../protocol/bodies/topic_config.ts";
 import {
   mastersOf,
@@ -17,7 +17,7 @@ import { refused, ResponseError } from "../protocol/response_error.ts";
 import { SystemTopic } from "../protocol/topic_name.ts";
 import { readableQueueCount, writableQueueCount } from "../protocol/topic_rules.ts";
 import type { Command, OutgoingRequest } from "../remoting/command.ts";
-import { Refreshed, type RefreshPolicy } from "../base/loop/refreshed.ts";
+import { type LookUp, RouteCache, type RouteLimits } from "./route_cache.ts";
 
 /** Clients wait 3 s for a response. */
 export const LOOKUP_TIMEOUT_MS = 2000;
@@ -28,7 +28,7 @@ export interface Master extends RouteMaster {
   readonly unlistedSinceMs?: number;
 }
 
-export interface RoutePolicy extends RefreshPolicy {
+export interface RoutePolicy extends RouteLimits {
   /** How long a master that has the topic stays in use after it has left the route. */
   readonly keepsUnlistedMs: number;
   /** Whether a route includes the topic's configuration, and fails if no master gives it. */
@@ -42,37 +42,21 @@ export interface RoutedTopic {
   readonly config?: TopicConfig;
 }
 
-export type RouteSource = Pick<Operations, "clock" | "route" | "askBroker">;
+export interface RouteSource {
+  readonly clock: Clock;
+  readonly route: LookUp;
+  askBroker(address: string, request: OutgoingRequest, timeoutMs: number): Promise<Command>;
+}
 
-export class TopicRoutes {
+/** Its lookups reject with a ResponseError. */
+export class TopicRoutes extends RouteCache<RoutedTopic> {
   readonly #source: RouteSource;
   readonly #policy: RoutePolicy;
-  readonly #topics: Refreshed<RoutedTopic>;
 
   constructor(source: RouteSource, policy: RoutePolicy) {
+    super(source.clock, (topic) => this.#fetch(topic), policy);
     this.#policy = policy;
     this.#source = source;
-    this.#topics = new Refreshed(source.clock, policy);
-  }
-
-  /** Undefined if the topic does not exist, or has not been loaded. */
-  get(topic: string): RoutedTopic | undefined {
-    return this.#topics.get(topic);
-  }
-
-  /** @returns what to wait for before `get`, if anything; it rejects with a ResponseError */
-  load(topic: string): Promise<void> | undefined {
-    return this.#topics.load(topic, () => this.#fetch(topic));
-  }
-
-  /** A master has failed, so the route may have changed. */
-  markStale(topic: string): void {
-    this.#topics.markStale(topic);
-  }
-
-  /** Makes the next `load` wait for a route that is fetched from now on. */
-  forget(topic: string): void {
-    this.#topics.forget(topic);
   }
 
   /** @throws ResponseError unless the broker responds with a success */
