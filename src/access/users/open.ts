@@ -11,6 +11,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { getLogger } from "@logtape/logtape";
+import { flushDriveCache } from "../../base/runtime/drive_cache.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { printable } from "../../base/text/printable.ts";
 import { replaceSecretFile } from "../../base/os/replace_file.ts";
@@ -40,6 +41,7 @@ export function usersOnDisk(path: string): UsersFile {
         ftruncateSync(file, position);
         writeFileSync(file, content);
         fsyncSync(file);
+        flushDriveCache(file);
       } finally {
         closeSync(file);
       }

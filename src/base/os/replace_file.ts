@@ -14,6 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
+import { flushDriveCache } from "../runtime/drive_cache.ts";
 
 /**
  * Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory,
@@ -57,6 +58,7 @@ function writeSynced(
     writeFileSync(file, content);
     if (before !== undefined) keepAccess(path, before);
     fsyncSync(file);
+    flushDriveCache(file);
   } finally {
     closeSync(file);
   }
@@ -76,6 +78,7 @@ function syncDirectory(directory: string): void {
   const handle = openSync(directory, "r");
   try {
     fsyncSync(handle);
+    flushDriveCache(handle);
   } finally {
     closeSync(handle);
   }

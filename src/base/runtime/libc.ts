@@ -34,6 +34,13 @@ export function loadFcntl(): Promise<Fcntl> {
   return fcntl;
 }
 
+/** Loads `fcntl` for commands without an argument, synchronously. @throws on other runtimes than Bun */
+export function loadBunFcntl(): (descriptor: number, command: number) => number {
+  const { dlopen } = createRequire(import.meta.url)("bun:ffi");
+  return dlopen(LIBRARIES[process.platform][0], { fcntl: { args: ["i32", "i32"], returns: "i32" } }).symbols
+    .fcntl;
+}
+
 /** Loads `syncfs(descriptor)`, which returns 0, or -1 on a write error. @throws if missing, as on macOS */
 export function loadSyncfs(): Promise<(descriptor: number) => number> {
   return load("syncfs", ["i32"]);

@@ -31,6 +31,7 @@ import {
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import { type CachedRead, loadCachedRead } from "../../base/runtime/cached_read.ts";
+import { flushDriveCache } from "../../base/runtime/drive_cache.ts";
 import { syncFileSystem } from "../../base/runtime/sync_file_system.ts";
 import type { Files, FileStat, StoreFile } from "./files.ts";
 
@@ -98,6 +99,7 @@ export const diskFiles: Files = {
     try {
       writeAll(fd, content, 0);
       fsyncSync(fd);
+      flushDriveCache(fd);
     } finally {
       closeSync(fd);
     }
@@ -136,6 +138,7 @@ export const diskFiles: Files = {
     const fd = openSync(directory, "r");
     try {
       fsyncSync(fd);
+      flushDriveCache(fd);
     } finally {
       closeSync(fd);
     }
@@ -145,6 +148,7 @@ export const diskFiles: Files = {
     const fd = openSync(directory, "r");
     try {
       await new Promise<void>((resolve, reject) => fsync(fd, (error) => error ? reject(error) : resolve()));
+      flushDriveCache(fd);
     } finally {
       closeSync(fd);
     }
@@ -225,11 +229,17 @@ class DiskFile implements StoreFile {
   }
 
   async sync(): Promise<void> {
-    await this.#held<void>((settle) => fdatasync(this.#descriptor, settle));
+    await this.#held<void>((settle) =>
+      fdatasync(this.#descriptor, (error) => {
+        if (!error) flushDriveCache(this.#descriptor);
+        settle(error);
+      })
+    );
   }
 
   syncNow(): void {
     fdatasyncSync(this.#fd);
+    flushDriveCache(this.#fd);
   }
 
   close(): void {
