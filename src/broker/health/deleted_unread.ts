@@ -10,10 +10,10 @@ import { eachSliced } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { printable } from "../../base/text/printable.ts";
 import type { GroupSymptom, TopicSymptom } from "../../protocol/bodies/broker_health.ts";
-import { asArray, asInteger, asObject, asText } from "../../protocol/bodies/json_fields.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { ALL_MQTT_SESSIONS, mqttNameOf, type SubscriberLoss } from "../../protocol/mqtt_groups.ts";
 import { RESERVE_TIME } from "../../protocol/retention.ts";
+import { type ContentOf, decoderOf, OwnFiles } from "../../store/files/own_files.ts";
 import type { BrokerContext } from "../context.ts";
 import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 import { positionOf, positionsOf, type PositionSources } from "../diagnostics/positions.ts";
@@ -28,12 +28,7 @@ const HOUR_MS = 3_600_000;
 /** The group of a loss that concerns all consumers of its topic. */
 const NO_GROUP = "";
 
-export interface Loss extends GroupTopic {
-  readonly cause: "expired" | "deletedForSpace";
-  readonly totalCount: number;
-  readonly recentCount: number;
-  readonly lastMs: number;
-}
+export type Loss = ContentOf<typeof OwnFiles.deletedUnread>["losses"][number];
 
 /** A queue with unfinished messages, just before a deletion. */
 interface Behind extends GroupTopic {
@@ -220,16 +215,7 @@ function complain(error: unknown): undefined {
 /** No message depends on these counts, so an unreadable file must not prevent startup. */
 function load(file: JsonFile): Loss[] {
   try {
-    return file.load(({ losses }) =>
-      asArray(losses).map(asObject).map((loss): Loss => ({
-        group: asText(loss.group, ""),
-        topic: asText(loss.topic, ""),
-        cause: loss.cause === "expired" ? "expired" : "deletedForSpace",
-        totalCount: asInteger(loss.totalCount, 0),
-        recentCount: asInteger(loss.recentCount, 0),
-        lastMs: asInteger(loss.lastMs, 0),
-      }))
-    ) ?? [];
+    return file.load(decoderOf(OwnFiles.deletedUnread))?.losses ?? [];
   } catch (error) {
     if (!(error instanceof ConfigFileError)) throw error;
     logger.warn("{problem}; the counts of deleted messages restart from 0", { problem: error.message });

@@ -9,6 +9,7 @@ import { atMost } from "../../base/loop/at_most.ts";
 import type { Clock, Timer } from "../../base/loop/clock.ts";
 import type { BrokerSettings, TimerSettings } from "../../config/broker_settings.ts";
 import type { Files } from "../../store/files/files.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import { PendingTimers } from "../../store/timer/pending_timers.ts";
 import { encodeTimerCheckpoint } from "../../store/timer/timer_checkpoint.ts";
 import type { TimerUnit } from "../../store/timer/timer_unit.ts";
@@ -121,7 +122,7 @@ export class Timers {
     this.#history = new TimerHistory({
       store,
       clock,
-      file: new JsonFile(files, clock, join(storeDirectory, "rmq", "timer_history.json")),
+      file: new JsonFile(files, clock, ownPath(storeDirectory, OwnFiles.timerHistory)),
       progress: () => this.#progress,
     });
     if (isSlave) this.#copy = this.#openCopy();

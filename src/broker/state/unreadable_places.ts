@@ -7,10 +7,10 @@
  * writes and no other member has a copy. Errors that may be transient are waited out. Each skip is first
  * recorded durably in `rmq/unreadable.json`.
  */
-import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { type Files, isMediumError } from "../../store/files/files.ts";
+import { OwnFiles, ownPath } from "../../store/files/own_files.ts";
 import { ENTRY_BYTES } from "../../store/queues/consume_queue.ts";
 import { RepairPendingError } from "../../store/read/damage_guard.ts";
 import { JsonFile } from "./json_file.ts";
@@ -56,7 +56,7 @@ export class UnreadablePlaces {
   constructor(options: UnreadablePlacesOptions) {
     this.#options = options;
     const { files, clock, storeDirectory } = options;
-    const file = join(storeDirectory, "rmq", "unreadable.json");
+    const file = ownPath(storeDirectory, OwnFiles.unreadable);
     this.#file = new JsonFile(files, clock, file);
     this.#noted = this.#file.load(({ places }) => Array.isArray(places) ? places : []) ?? [];
     const count = this.#noted.length;

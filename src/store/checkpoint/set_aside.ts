@@ -12,6 +12,7 @@ import type { Files } from "../files/files.ts";
 import { SEGMENT_NAME } from "../files/find_segments.ts";
 import { allLogDirectories, type LogPlaces, openLogDirectories } from "../files/log_directories.ts";
 import { makeDurableDirectory } from "../files/make_directory.ts";
+import { ownPathsWhere } from "../files/own_files.ts";
 import { StoreCorruptError } from "../types.ts";
 import { RETAINED_DIRECTORY } from "./store_contents.ts";
 
@@ -31,13 +32,7 @@ const DERIVED = [
   "timerlog",
   "timerwheel",
   "checkpoint",
-  "rmq/clean_stop.json",
-  "rmq/queues.json",
-  "rmq/settled",
-  "rmq/rebuilding.json",
-  "rmq/timer_history.json",
-  "rmq/timer_history.json.bak",
-  "rmq/dedup",
+  ...ownPathsWhere("isDerived"),
 ];
 
 const noteSchema = v.object({
