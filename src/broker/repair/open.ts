@@ -1,17 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Starts the repair of the store, and reports on it. */
-import { join } from "node:path";
 import { type Family, gauge } from "../../base/metric_family.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { BrokerContext } from "../context.ts";
-import { JsonFile } from "../state/json_file.ts";
 import { Scrub } from "./scrub.ts";
 
 /** Call once the other parts are open; see `Repairs.start`. @returns the metrics */
 export function openRepair({ files, clock, settings, onStop }: BrokerContext, store: MessageStore): Family[] {
   const { repairs } = store;
-  const file = new JsonFile(files, clock, join(settings().storeDirectory, "rmq", "scrub.json"));
-  const scrub = new Scrub({ store, clock, file, settings });
+  const scrub = new Scrub({ store, clock, files, settings });
   onStop(() => scrub.stop());
   repairs.start();
   return [

@@ -6,9 +6,9 @@
 import { getLogger } from "@logtape/logtape";
 import { type Clock, sleep, type Timer } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
-import { asInteger } from "../../protocol/bodies/json_fields.ts";
+import type { Files } from "../../store/files/files.ts";
+import { type ContentOf, OwnFiles, ownPath, readNote, writeNote } from "../../store/files/own_files.ts";
 import type { MessageStore } from "../../store/message_store.ts";
-import { ConfigFileError, type JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
@@ -18,35 +18,26 @@ const LOOK_MS = 300_000;
 export interface ScrubOptions {
   readonly store: Pick<MessageStore, "repairs" | "dispatchedOffset" | "logFileBytes">;
   readonly clock: Clock;
-  readonly file: JsonFile;
-  readonly settings: () => Pick<BrokerSettings, "scrubBytesPerSecond" | "scrubIntervalMs">;
+  readonly files: Files;
+  readonly settings: () => Pick<BrokerSettings, "storeDirectory" | "scrubBytesPerSecond" | "scrubIntervalMs">;
 }
 
-interface Progress {
-  /** The log file at which the current pass continues; 0 between passes. */
-  readonly offset: number;
-  /** When the last pass ended; 0 if none has. */
-  readonly finishedMs: number;
-}
+type Progress = ContentOf<typeof OwnFiles.scrub>;
 
 export class Scrub {
   checkedBytes = 0;
   readonly #options: ScrubOptions;
   readonly #timer: Timer;
-  #progress: Progress = { offset: 0, finishedMs: 0 };
+  readonly #path: string;
+  #progress: Progress;
   #isRunning = false;
   #isStopped = false;
 
   constructor(options: ScrubOptions) {
     this.#options = options;
-    const { clock, settings, file } = options;
-    try {
-      this.#progress = file.load(({ offset, finishedMs }) => (
-        { offset: asInteger(offset, 0), finishedMs: asInteger(finishedMs, 0) }
-      )) ?? this.#progress;
-    } catch (error) {
-      if (!(error instanceof ConfigFileError)) throw error;
-    }
+    const { clock, settings, files } = options;
+    this.#path = ownPath(settings().storeDirectory, OwnFiles.scrub);
+    this.#progress = readNote(files, this.#path, OwnFiles.scrub) ?? { offset: 0, finishedMs: 0 };
     this.#timer = clock.every(Math.min(LOOK_MS, settings().scrubIntervalMs), () => void this.#runIfDue());
   }
 
@@ -93,6 +84,6 @@ export class Scrub {
 
   #save(progress: Progress): void {
     this.#progress = progress;
-    if (!this.#isStopped) this.#options.file.write(progress);
+    if (!this.#isStopped) writeNote(this.#options.files, this.#path, progress);
   }
 }

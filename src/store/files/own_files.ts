@@ -96,6 +96,13 @@ export const OwnFiles = {
   },
   /** Groups' own limits on old messages, in bytes. */
   coldReadLimits: { name: "cold_read_limits.json" },
+  /** The log file at which the scrub continues, and when its last pass ended. */
+  scrub: {
+    name: "scrub.json",
+    isLocal: true,
+    isDerived: true,
+    schema: v.object({ offset: count, finishedMs: count }),
+  },
   /** The records that were skipped as unreadable. */
   unreadable: { name: "unreadable.json" },
   /** Counts of the messages that were deleted unread. If it is damaged, they restart from 0. */

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Scrub } from "../../../../src/broker/repair/scrub.ts";
-import { JsonFile } from "../../../../src/broker/state/json_file.ts";
 import { turns, until } from "../../../harness/until.ts";
 import { FILE_BYTES, Member } from "../../store/repair/scene.ts";
 
@@ -10,9 +9,12 @@ test("the scrub keeps to its rate, continues after a restart, and then rests", a
   const member = await new Member("a").open();
   await member.send(200);
   const { clock, files } = member;
-  const settings = () => ({ scrubBytesPerSecond: FILE_BYTES, scrubIntervalMs: 3_600_000 });
-  const start = () =>
-    new Scrub({ store: member.store, clock, settings, file: new JsonFile(files, clock, "/scrub") });
+  const settings = () => ({
+    storeDirectory: "/store",
+    scrubBytesPerSecond: FILE_BYTES,
+    scrubIntervalMs: 3_600_000,
+  });
+  const start = () => new Scrub({ store: member.store, clock, settings, files });
 
   const first = start();
   clock.advance(300_000);
