@@ -41,6 +41,7 @@ import { popConsumptionHandlers } from "./pop/requests.ts";
 import { coldReadHandlers } from "./pull/cold_read_requests.ts";
 import { fastPulls } from "./pull/fast_pull.ts";
 import { pullHandlers } from "./pull/pull_message.ts";
+import { PullStarts } from "./pull/pull_starts.ts";
 import { queryMessageHandlers } from "./pull/query_message.ts";
 import { adminTimerHandlers } from "./schedule/admin_timer.ts";
 import { recallHandlers } from "./schedule/recall_message.ts";
@@ -138,6 +139,7 @@ function consumerHandlers(parts: BrokerParts, operations: Operations): [number, 
       modeOf: (topic, group) => parts.pop.modes.get(topic, group),
     }),
     ...consumerOffsetHandlers({
+      starts: new PullStarts(parts),
       standsBy: (group, ...reader) => parts.clients.consumerGroup(group)?.standbyOf(...reader) !== undefined,
       offsets: parts.offsets,
       resets: parts.resets,

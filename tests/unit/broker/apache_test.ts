@@ -15,6 +15,8 @@ const DEPARTURES = new Map([
   ["query offset queueId=1", /^0 offset=0$/],
   // A subscription by tag that is newer than the last heartbeat is served.
   ["pull consumerGroup=s sysFlag=0 subVersion=6", /^0 .* nextBeginOffset=32 .* T\/0@31=m31\*0$/],
+  // A member is served with the filter that it has reported last, whatever its clock says.
+  ["after an older subscription: pull consumerGroup=s sysFlag=0", /^0 .* T\/0@1=m1\*0 … 13 … /],
 ]);
 
 describe("responses match Apache's", () => {

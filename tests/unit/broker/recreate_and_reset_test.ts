@@ -164,7 +164,7 @@ async function pulling(
     consumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
     subscriptionDataSet: [subscription],
   };
-  const heartbeat = { clientID: "c", producerDataSet: [], consumerDataSet: [consumer] };
+  const heartbeat = { clientID: `c${connection.id}`, producerDataSet: [], consumerDataSet: [consumer] };
   const body = new TextEncoder().encode(JSON.stringify(heartbeat));
   await broker.ask({ code: RequestCode.HEART_BEAT, body }, connection);
   return async (queueOffset: string) => {
