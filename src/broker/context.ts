@@ -43,6 +43,8 @@ export interface ProtocolReport extends PortReport {
   backlogs?(limits: BacklogLimits): Promise<SubscriberBacklog[]>;
   /** Called before log files are deleted. @returns a function that tells afterwards what such subscribers have lost */
   beforeDeletion?(): Promise<() => SubscriberLoss[]>;
+  /** For each topic in use: the log offset of the first message that such a subscriber needs, or Infinity. */
+  firstNeededOffsets?(): Promise<ReadonlyMap<string, number>>;
   /** The JMS clients that have these messages of a group. */
   holders?(group: string, places: readonly string[]): Promise<JmsHolder[]>;
   /** Answers an admin request that is meant for this server. */

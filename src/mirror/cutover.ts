@@ -90,6 +90,7 @@ export async function cutOver(
     const copiedEnd = await copiedEndOf(from.name, to);
     await each((copy) => copy.drain());
     const hasLateMessages = await copiedEndOf(from.name, to) > copiedEnd;
+    await each((copy) => copy.releaseSource());
     // This step is last, because it lets the opposite mirror begin, after which no repeat is possible.
     const late = await each((copy) => copy.api.cutOver(true));
     const counts = ends.filter((_, at) => copies[at].placement.share === 0).map(({ openCount }) => openCount);

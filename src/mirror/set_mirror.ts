@@ -24,6 +24,7 @@ import { Opener } from "./opener.ts";
 import type { Placement } from "./placement.ts";
 import { QueueCopy } from "./queue_copy.ts";
 import type { Line, Site } from "./site.ts";
+import { type CopiedQueue, SourceOffsets } from "./source_offsets.ts";
 import { type SourceQueue, type Survey, Surveyor } from "./survey.ts";
 import { readingPermitted, readUnlisted } from "./reads.ts";
 
@@ -60,6 +61,8 @@ export class SetMirror {
   readonly #history: History;
   readonly #opener: Opener;
   readonly #definitions: Definitions;
+  /** Undefined if the source is Apache's. */
+  readonly #sourceOffsets: SourceOffsets | undefined;
   readonly #introduced = new Set<string>();
   #sourceSets: readonly string[] = [];
   #refused = new Map<string, string>();
@@ -109,6 +112,9 @@ export class SetMirror {
       parts.mirror.inOrder,
       this.isCutOver || placement.isOpen,
     );
+    this.#sourceOffsets = placement.knowsMirrors
+      ? new SourceOffsets(source, parts.mirror.to.name, parts.mirror.report)
+      : undefined;
     this.#renew().catch((error) => this.#fail(error));
   }
 
@@ -158,6 +164,7 @@ export class SetMirror {
         await pause(POLL_MS, signal);
       }
       signal.throwIfAborted();
+      if (!this.isCutOver) await this.#sourceOffsets?.commit(this.#copiedQueues);
       if (this.#has(pending)) await this.#checkpoint(this.#has(survey) ? survey : pending);
       return survey;
     } catch (error) {
@@ -176,6 +183,20 @@ export class SetMirror {
       if (problem !== undefined) throw new Error(problem);
     }
     return this.#checked!;
+  }
+
+  /** After a cutover, the source need not keep messages for this mirror. */
+  async releaseSource(): Promise<void> {
+    await this.#sourceOffsets?.remove(this.#copiedQueues);
+  }
+
+  get #copiedQueues(): CopiedQueue[] {
+    return (this.#latest?.queues ?? []).flatMap((queue) => {
+      const copy = this.#copies.get(keyOf(queue));
+      return copy && isUserTopic(queue.topic)
+        ? [{ topic: queue.topic, queueId: queue.queueId, next: copy.next }]
+        : [];
+    });
   }
 
   /** Lets a mirror that stands by take over at once. */

@@ -151,9 +151,9 @@ export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<str
       value === "true" ? unkeptKindOf(topicName, attributes) : undefined,
     setting: {
       option: "keep-until-consumed",
-      placeholder: "yes|no|default",
+      placeholder: "yes|no",
       help: "Keep each message until all groups have consumed it, and reject sends\n" +
-        "if the disk fills (default: the broker's keepUntilConsumed)",
+        "if the disk fills (with default, the broker's setting applies)",
       label: ["Keep until consumed", "保留至消费完毕"],
       hint: [
         "yes, no or default. With no, older unconsumed messages may be deleted for good.",

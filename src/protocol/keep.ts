@@ -12,8 +12,13 @@ const READER_PREFIX = "CID_RMQ_SYS_READER_";
 export const MQTT_READER = `${READER_PREFIX}MQTT`;
 const MIRROR_PREFIX = `${READER_PREFIX}MIRROR_`;
 
-/** Only clients that are connected read these topics. */
-const TRANSIENT_TOPICS: readonly string[] = [PROBE_TOPIC, "JMS_TEMPORARY", "DefaultHeartBeatSyncerTopic"];
+/** Only tools, and clients that are connected, read these topics. */
+const TRANSIENT_TOPICS: readonly string[] = [
+  PROBE_TOPIC,
+  "rmq-bench",
+  "JMS_TEMPORARY",
+  "DefaultHeartBeatSyncerTopic",
+];
 
 export function mirrorReaderOf(target: string): string {
   return MIRROR_PREFIX + target.replace(/[^\w-]/g, "_").slice(0, 64);

@@ -22,7 +22,7 @@ import { openRepairing } from "./repair/start_repair.ts";
 import type { StoreOptions } from "./store_options.ts";
 import { type QueueRestartListener, StoreParts } from "./store_parts.ts";
 import { StoreReads } from "./store_reads.ts";
-import { chooseTier } from "./tier_choice.ts";
+import { chooseTier, moveLocalTier } from "./tier_choice.ts";
 import type { Tiers } from "./tiers/open.ts";
 import {
   type Appended,
@@ -52,6 +52,7 @@ export class MessageStore extends StoreReads {
     const directory = await StoreDirectory.take(options);
     let isBatched: QueueTableOptions["isBatched"] | undefined;
     try {
+      await moveLocalTier(options);
       isBatched = options.queueKinds?.() ?? (() => undefined);
       const kindOf = isBatched;
       return new MessageStore(

@@ -6,17 +6,20 @@ import { isLightName } from "../../protocol/topic_name.ts";
 import type { BrokerContext } from "../context.ts";
 import { firstOpenLetter } from "./dead_letters.ts";
 import type { Diagnostics } from "./diagnostics.ts";
+import { commitMqttOffsets } from "./service_readers.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
 export function startKeeping(diagnostics: Diagnostics, onStop: BrokerContext["onStop"]): void {
-  const { clock, settings, store, keep, decisions } = diagnostics;
+  const { clock, settings, store, keep, decisions, isSlave } = diagnostics;
   keep.firstOpenLetter = (topic, queueId) => firstOpenLetter(diagnostics, topic, queueId);
   let updating: Promise<void> | undefined;
   const timer = clock.every(settings().cleanIntervalMs, () => {
     if (!keep.keepsAny() && !store.tiers?.archive.holds.isActive) return;
-    updating ??= decisions.update()
-      .catch((error) => logger.debug("settled dead letters stay: {problem}", { problem: messageOf(error) }))
+    updating ??= decisions.update().then(() => isSlave ? undefined : commitMqttOffsets(diagnostics))
+      .catch((error) =>
+        logger.debug("finished messages may stay for longer: {problem}", { problem: messageOf(error) })
+      )
       .finally(() => {
         updating = undefined;
       });

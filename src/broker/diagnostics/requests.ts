@@ -2,6 +2,12 @@
 import { settledLettersRequest, settleRequest, skipRequest } from "../../protocol/bodies/decisions.ts";
 import { groupStatusRequest } from "../../protocol/bodies/group_status.ts";
 import { decodePlaceKeys, jmsHoldersRequest } from "../../protocol/bodies/jms_holders.ts";
+import {
+  deleteOffsetsRequest,
+  mirrorOffsetsRequest,
+  purgeRequest,
+  topicStorageRequest,
+} from "../../protocol/bodies/topic_storage.ts";
 import { topicExtrasRequest, waitingRequest } from "../../protocol/bodies/whereabouts.ts";
 import type { Fields } from "../../protocol/header.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -13,7 +19,10 @@ import { settledLetters, settleLetters } from "./dead_letters.ts";
 import { groupStatuses } from "./group_status.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import { locateMessages } from "./locate.ts";
+import { deleteOffsets, purgeTopic } from "./purge.ts";
+import { setMirrorOffsets } from "./service_readers.ts";
 import { skipMessage } from "./skip.ts";
+import { topicStorage } from "./topic_storage.ts";
 import { findTraceEvents } from "./trace_events.ts";
 import { listWaiting, topicExtras } from "./waiting_lists.ts";
 
@@ -45,6 +54,10 @@ export function diagnosticsHandlers(diagnostics: Diagnostics): [number, Returnin
         topicExtras(diagnostics, topicExtrasRequest.decode(fields), visibility)
       ),
     ],
+    [RequestCode.GET_TOPIC_STORAGE, serving(topicStorageRequest, topicStorage)],
+    [RequestCode.SET_MIRROR_OFFSETS, serving(mirrorOffsetsRequest, setMirrorOffsets)],
+    [RequestCode.PURGE_TOPIC, serving(purgeRequest, purgeTopic)],
+    [RequestCode.DELETE_CONSUMER_OFFSETS, serving(deleteOffsetsRequest, deleteOffsets)],
     [RequestCode.LIST_WAITING_MESSAGES, serving(waitingRequest, listWaiting)],
     [RequestCode.LOCATE_MESSAGES, asJson((request) => locateMessages(diagnostics, request))],
     [RequestCode.FIND_TRACE_EVENTS, asJson((request) => findTraceEvents(diagnostics, request))],

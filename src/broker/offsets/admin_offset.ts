@@ -25,6 +25,7 @@ import {
 import { retryCountRequest, topicRequest } from "../../protocol/headers/admin_topic.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { boundTopicOf, parseLiteQueue } from "../../protocol/lite.ts";
+import { isServiceReader } from "../../protocol/keep.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
@@ -148,7 +149,8 @@ class OffsetAdmin {
   groupsOfTopic(request: Request): Response | Promise<Response> {
     const { topic } = topicRequest.decode(request.fields);
     const { clients, offsets } = this.#options;
-    const all = [...clients.groupsSubscribedTo(topic), ...offsets.groupsOf(topic).map(groupOfName)];
+    const all = [...clients.groupsSubscribedTo(topic), ...offsets.groupsOf(topic).map(groupOfName)]
+      .filter((group) => !isServiceReader(group));
     const groupList = new Set(all.filter(request.visibility.showsGroup));
     // Only in rmq: the topic's owner must know of other teams before it removes queues.
     const hidesGroups = !request.visibility.isWhole &&

@@ -7,7 +7,6 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { isMirrorReader, isServiceReader, KEEP_UNTIL_CONSUMED, unkeptKindOf } from "../../protocol/keep.ts";
-import { parentOrSelf } from "../../protocol/lite.ts";
 import { retryTopicsOf } from "../../protocol/message/copies.ts";
 import { dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { isLightName, isSystemGroup } from "../../protocol/topic_name.ts";
@@ -84,8 +83,7 @@ export class Keep implements KeepRules {
   }
 
   purgedBeforeMs(topic: string): number | undefined {
-    const { table } = this.#sources.topics;
-    return (table.get(topic) ?? table.get(parentOrSelf(topic)))?.purgedBeforeMs;
+    return this.#sources.topics.table.get(topic)?.purgedBeforeMs;
   }
 
   /** The topics that are kept whatever the broker's setting is. */

@@ -17,7 +17,7 @@ export function timeRange(
   return { fromMs, toMs: momentOf("--to", to, nowMs, fromMs) };
 }
 
-function momentOf(
+export function momentOf(
   option: string,
   text: string | undefined,
   nowMs: number,

@@ -4,6 +4,7 @@ import type { ObjectLocation } from "../../base/objects/object_store.ts";
 import { openObjectStore } from "../../base/objects/open.ts";
 import type { S3Access } from "../../base/objects/s3_access.ts";
 import { FORMAT_FOLDER } from "./format.ts";
+import { migrate, type Migrated } from "./migration.ts";
 import { Tiers, type TiersOptions } from "./tiers.ts";
 
 export type { Tiers };
@@ -26,6 +27,16 @@ export async function prepareLocalTier(
 ): Promise<TiersFactory> {
   const objects = await openObjectStore({ directory }, undefined, FORMAT_FOLDER);
   return (parts) => new Tiers({ ...parts, objects, retentionMs: 0, cacheBytes, logRetentionMs });
+}
+
+/** Copies the local tier in a directory to tiered storage. */
+export async function uploadLocalTier(
+  directory: string,
+  { location, access, folder }: TierSettings,
+): Promise<Migrated> {
+  const local = await openObjectStore({ directory }, undefined, FORMAT_FOLDER);
+  const shared = await openObjectStore(location, access, `${folder}/${FORMAT_FOLDER}`);
+  return await migrate(local, shared).finally(() => shared.close());
 }
 
 /** Makes no request, so a broker starts while its object storage is away. */

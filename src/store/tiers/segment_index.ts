@@ -8,6 +8,7 @@ import type { ObjectStore } from "../../base/objects/object_store.ts";
 import { type Contents, contentsKey, type Segment, type SegmentName } from "./format.ts";
 
 const LOADS_AT_ONCE = 16;
+const SIZE_SAMPLES = 16;
 const MAX_CONTENTS_BYTES = 256 << 20;
 
 /** A queue's messages in one segment; see `SpanNumbers`. */
@@ -94,6 +95,24 @@ export class SegmentIndex {
       lastMs = Math.max(lastMs, spans[count - 1]?.lastMs ?? 0);
     }
     return lastMs;
+  }
+
+  /** The size of a message in some of the segments; undefined if the topic has no parts of its own there. */
+  meanBytesOf(topic: string): number | undefined {
+    const queues = [...this.queuesOf(topic)];
+    const longest = queues.reduce((a, b) => b.length > a.length ? b : a, []);
+    let [bytes, count] = [0, 0];
+    for (let index = 0; index < longest.length; index += Math.ceil(longest.length / SIZE_SAMPLES)) {
+      const { start, parts } = longest[index].segment;
+      const own = parts.filter((part) => part.topic === topic);
+      if (own.length === 0) continue;
+      for (const part of own) bytes += part.bytes;
+      for (const spans of queues) {
+        const span = spans[bisect(0, spans.length, (at) => spans[at].segment.start < start)];
+        if (span?.segment.start === start) count += span.end - span.first;
+      }
+    }
+    return count > 0 ? bytes / count : undefined;
   }
 
   *queueEnds(): Iterable<{ topic: string; queueId: number; offset: number }> {

@@ -151,12 +151,15 @@ export class Tiers {
 
   /** Exact for a queue's first and last message in a segment, and otherwise too early; undefined if not here. */
   storeTimestampOf(topic: string, queueId: number, offset: number): number | undefined {
-    const span = offset < this.#localMin(topic, queueId) ? this.#spanFrom(topic, queueId, offset) : undefined;
+    const span = offset < this.firstInLog(topic, queueId)
+      ? this.#spanFrom(topic, queueId, offset)
+      : undefined;
     if (span === undefined || span.first > offset) return undefined;
     return offset >= span.last ? span.lastMs : span.firstMs;
   }
 
-  #localMin(topic: string, queueId: number): number {
+  /** The queue offset from which messages are read from the log. */
+  firstInLog(topic: string, queueId: number): number {
     const { queues, log, isExpiring } = this.#options;
     if (!isTiered(topic)) return 0;
     if (isExpiring()) queues.get(topic, queueId)?.correctMinOffset(log.minOffset);
@@ -174,7 +177,7 @@ export class Tiers {
   ): Promise<number> {
     const { lookup } = this.#options;
     const fromMs = boundary === "LOWER" ? timestampMs : timestampMs + 1;
-    const localMin = this.#localMin(topic, queueId);
+    const localMin = this.firstInLog(topic, queueId);
     if (localMin === 0 || lookup.offsetByTime(topic, queueId, fromMs, "LOWER") > localMin) {
       return lookup.offsetByTime(topic, queueId, timestampMs, boundary);
     }
@@ -189,7 +192,7 @@ export class Tiers {
 
   /** Like `offsetByTime` for "LOWER", but reads no object, and so may be too early by a segment. */
   earlyOffsetByTime(topic: string, queueId: number, timestampMs: number): number {
-    const localMin = this.#localMin(topic, queueId);
+    const localMin = this.firstInLog(topic, queueId);
     const local = this.#options.lookup.offsetByTime(topic, queueId, timestampMs, "LOWER");
     if (localMin === 0 || local > localMin) return local;
     if (!this.archive.isCurrent) return this.minOffset(topic, queueId);
@@ -201,7 +204,7 @@ export class Tiers {
 
   /** `offsetByTime` for "LOWER"; undefined if `earlyOffsetByTime` is exact. */
   refinedOffsetByTime(topic: string, queueId: number, timestampMs: number): Promise<number> | undefined {
-    const isLocal = this.earlyOffsetByTime(topic, queueId, timestampMs) >= this.#localMin(topic, queueId);
+    const isLocal = this.earlyOffsetByTime(topic, queueId, timestampMs) >= this.firstInLog(topic, queueId);
     return isLocal ? undefined : this.offsetByTime(topic, queueId, timestampMs, "LOWER");
   }
 
@@ -253,7 +256,7 @@ export class Tiers {
   ): boolean {
     const span = this.#spanFrom(topic, queueId, queueOffset);
     return span?.segment.start === this.#options.log.fileStart(physicalOffset) &&
-      queueOffset < this.#localMin(topic, queueId);
+      queueOffset < this.firstInLog(topic, queueId);
   }
 
   // By key

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import { brokerNames } from "../../../admin/cluster.ts";
-import { adminCommand, brokerOptions, groupOperand, yesOption } from "../command.ts";
+import { adminCommand, brokerOptions, groupOperand, topicOperand, yesOption } from "../command.ts";
 import { confirm } from "../../command/confirm.ts";
 import { queueJson, queueTable } from "./lag.ts";
 import { offsetResetCommand } from "./offset_reset.ts";
 import { listed } from "../../command/text.ts";
 import { groupProgress } from "../../../admin/groups/group_progress.ts";
 import { applyOffsetClone, previewOffsetClone } from "../../../admin/groups/offset_changes.ts";
+import { deleteOffsets, mastersToChange } from "../../../admin/topics/topic_storage.ts";
 
 const show = adminCommand({
   name: "show",
@@ -66,4 +67,31 @@ const clone = adminCommand({
   },
 });
 
-export const offsetCommands = [show, offsetResetCommand, clone];
+const remove = adminCommand({
+  name: "delete",
+  summary: "Delete a group's offsets in a topic that it has stopped reading",
+  help:
+    "Brokers then keep none of the topic's messages for this group. If it returns, it starts like a new group.",
+  operands: [groupOperand, topicOperand],
+  options: { ...brokerOptions, ...yesOption },
+  examples: [["offset delete billing orders", "Stop keeping orders for billing"]],
+  json: `{"group", "topic", "brokers": [names], "failures"}`,
+  async run({ cluster, given, operands: [group, topic], out, surroundings }) {
+    const masters = await mastersToChange(cluster, topic, given);
+    await confirm(
+      surroundings,
+      given.yes,
+      `Delete the offsets of ${group} in ${topic}, and give up its backlog there`,
+    );
+    const brokers = (await deleteOffsets(cluster, masters, group, topic)).map(({ name }) => name);
+    if (brokers.length === 0) {
+      throw new Error(
+        cluster.nothing(`${group} has no offsets in ${topic}.`, `${group} has offsets in ${topic}`),
+      );
+    }
+    if (out.isJson) return await out.json({ group, topic, brokers, failures: cluster.failures });
+    await out.line(`Deleted the offsets of ${group} in ${topic} on ${listed(brokers)}.`);
+  },
+});
+
+export const offsetCommands = [show, offsetResetCommand, clone, remove];

@@ -143,6 +143,13 @@ export const GROUP_CASES: Cases = {
     assert.deepEqual(await offsetsOf(t, to), t.each(2));
   },
 
+  async "offset delete"(t) {
+    const topic = await t.topic(2);
+    const group = await t.group(topic);
+    assert.deepEqual((await t.change(`offset delete ${group} ${topic} --yes`)).brokers, t.sets);
+    assert.deepEqual((await t.admin(`topic show ${topic}`)).groups, []);
+  },
+
   async "dlq list"(t) {
     const { groups } = await t.query("dlq list shop-mailer");
     assert.deepEqual(groups.map(({ group, messages }) => [group, messages]), [[

@@ -76,6 +76,12 @@ export const TOPIC_CASES: Cases = {
     }
   },
 
+  async "topic purge"(t) {
+    const topic = await t.topic(1);
+    assert.deepEqual((await t.change(`topic purge ${topic} --yes`)).brokers, t.sets);
+    assert.deepEqual(pluck((await t.admin(`topic stats ${topic}`)).queues, "minOffset"), t.each(1));
+  },
+
   // Only mqadmin creates and moves static topics; tests/unit/broker/topics has an interrupted move.
   async "topic finish-move"(t) {
     await t.findsNothing("topic finish-move shop-orders", /no broker has a static topic/);

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Topics with their own retention, in the log, in the local tier and in tiered storage. */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { Site } from "../tiers/tiered_store.ts";
 import { byKey, consume, holds, leap, LOCAL, MINUTE_MS, open, textsOf } from "./steps.ts";
@@ -160,14 +159,22 @@ test("a full disk costs other topics their messages, and no log file goes before
     await site.until(() => store.tiers!.status().isUp);
   }));
 
-test("tiered storage is refused until it has been given the local tier", () =>
+test("the first start with tiered storage uploads the local tier, on each member", () =>
   Site.with(async (site) => {
     const retentions = new Map([["Audit", 100 * MINUTE_MS]]);
     const store = await open(site, retentions);
     const sent = await site.send(store, "Audit", "audit", 10);
     await site.expire(store);
     await site.close(store);
-    await assert.rejects(open(site, retentions, {}), /move what it holds to b\/ in that location/);
-    renameSync(site.path("store/retained"), join(site.bucket, "b"));
-    assert.deepEqual(await consume(await open(site, retentions, {}), "Audit"), sent);
+    site.copy("store", "slave");
+    site.isAway = true;
+    await assert.rejects(open(site, retentions, {}), /can't be uploaded to tiered storage/);
+    site.isAway = false;
+    for (const name of ["store", "slave"]) {
+      const member = await open(site, retentions, {}, { name });
+      assert.deepEqual(await consume(member, "Audit"), sent);
+      await site.until(() => !holds(site.path(name), "audit0"));
+      await site.close(member);
+    }
+    await assert.rejects(open(site, retentions), /Set tieredStoreUrl/);
   }));
