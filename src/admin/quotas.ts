@@ -31,7 +31,7 @@ export async function quotaUses(broker: AdminPeer): Promise<QuotaUse[]> {
 async function askQuotas(broker: AdminPeer, code: number, body?: Uint8Array): Promise<Uint8Array | null> {
   const response = await answerTo(broker, code, ACCEPTS_PARTIAL, body);
   if (response.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED) return successful(response).body;
-  throw new Error("this broker does not support quotas, which need a current rmq");
+  throw new Error("this broker does not support quotas, which require rmq 0.2.0 or later");
 }
 
 /** One limit, as the brokers that have the same value for it count together. */

@@ -7,7 +7,7 @@ export class InvariantError extends Error {
 
 let listener: ((error: InvariantError) => void) | undefined;
 
-/** Sets what stops the process. It is told also if a caller catches the error. */
+/** Sets what stops the process. It is called even if a caller catches the error. */
 export function onBrokenInvariant(stop: (error: InvariantError) => void): void {
   listener = stop;
 }

@@ -66,7 +66,7 @@ export class Sender {
   #next = Math.floor(Math.random() * 1000);
   /** The first heartbeat to each broker, by address. */
   readonly #brokers = new Map<string, Promise<void>>();
-  /** The masters at the last look, without those whose connection has closed since. */
+  /** The masters at the last route update, without those whose connection has closed since. */
   #masters = new Set<string>();
   /** Until then, a failure to connect means a wrong address more often than a failover. */
   #hasReachedBroker = false;

@@ -16,8 +16,8 @@ import { type KnownView, sightingOf } from "./view.ts";
 
 const logger = getLogger(["rmq", "controller"]);
 
-/** While every set is calm, the records are read this seldom. A loss, or a new epoch in a heartbeat, ends the calm. */
-const CALM_READ_MS = 10_000;
+/** Poll interval while all sets are healthy. A lost broker, or a new epoch in a heartbeat, triggers a poll at once. */
+const HEALTHY_POLL_MS = 10_000;
 
 export interface ControllerOptions extends SetsOptions, Naming {
   readonly notifier: Notifier;
@@ -51,7 +51,7 @@ export class Controller {
   #running: Promise<void> | undefined;
   #isDue = false;
   /** Until this monotonic time, a round only keeps the lease and the report up to date. */
-  #calmUntilMs = 0;
+  #nextPollMs = 0;
   #hasFailed = false;
   #isStopped = false;
 
@@ -65,14 +65,14 @@ export class Controller {
       sets: new Map(),
     };
     this.#heartbeats = new Heartbeats(clock, () => {
-      this.#calmUntilMs = 0;
+      this.#nextPollMs = 0;
       this.#wake();
     });
     this.#presence = new Presence(engine, clock, this.#heartbeats, address);
     this.#announcer = new Announcer(notifier);
     this.#preferred = new PreferredMasters(clock, options.preferredMasterDelayMs ?? 0);
     this.#sets = new SetRecords(options, this.#heartbeats, this.#presence, (view, record) => {
-      this.#calmUntilMs = 0;
+      this.#nextPollMs = 0;
       if (!this.#isStopped) this.#announcer.see({ ...view, record }, view.record);
     });
     this.handlers = controllerHandlers(
@@ -132,10 +132,10 @@ export class Controller {
   /** Publishing comes first, so the controller whose report completes a majority also sees it. */
   async #round(): Promise<void> {
     const { clock } = this.#options;
-    await this.#presence.publish(this.#calmUntilMs > 0);
-    if (clock.monotonicMs() < this.#calmUntilMs && this.#presence.isSettled) return;
+    await this.#presence.publish(this.#nextPollMs > 0);
+    if (clock.monotonicMs() < this.#nextPollMs && this.#presence.isSettled) return;
     // Set first, so that any change during the round takes it back.
-    this.#calmUntilMs = clock.monotonicMs() + CALM_READ_MS;
+    this.#nextPollMs = clock.monotonicMs() + HEALTHY_POLL_MS;
     const snapshot = await this.#sets.read();
     if (this.#isStopped) return;
     this.#presence.verify(snapshot.entries);
@@ -144,7 +144,7 @@ export class Controller {
     const failures = new Map<string, string>();
     const reviews = snapshot.brokerNames.map((name) =>
       this.#review(snapshot, name, sets).catch((error) => {
-        this.#calmUntilMs = 0;
+        this.#nextPollMs = 0;
         failures.set(name, messageOf(error));
         if (this.#failures.get(name) === messageOf(error) || this.#isStopped) return;
         logger.error("can't decide on {name}: {reason}", { name, reason: messageOf(error) });
@@ -161,7 +161,7 @@ export class Controller {
     const { record } = view;
     const next = review(view) ?? this.#preferred.review(view);
     const isChanging = next !== undefined || this.#preferred.isWaiting;
-    if (isChanging || record === undefined || !isCalm({ ...view, record })) this.#calmUntilMs = 0;
+    if (isChanging || record === undefined || !isHealthy({ ...view, record })) this.#nextPollMs = 0;
     if (hasMembers(record)) {
       sets.set(name, describe({ ...view, record }));
       this.#announcer.see({ ...view, record });
@@ -174,7 +174,7 @@ export class Controller {
 
   #fail(problem: string): void {
     if (this.#isStopped) return;
-    this.#calmUntilMs = 0;
+    this.#nextPollMs = 0;
     const wasLogged = this.#status.problem !== undefined && this.#hasFailed;
     if (!wasLogged) logger.error("no failover is possible: {problem}", { problem });
     this.#hasFailed = true;
@@ -183,7 +183,7 @@ export class Controller {
 }
 
 /** Whether the living members are all in sync and heard here, and no controller has lately lost one. */
-function isCalm(view: KnownView): boolean {
+function isHealthy(view: KnownView): boolean {
   const { record: { phase, master, inSync }, sightings, isWarm } = view;
   return isWarm && phase === "running" &&
     sightings.every(({ id, losses }) => losses.length === 0 && inSync.includes(id)) &&

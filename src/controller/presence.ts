@@ -52,8 +52,8 @@ export class Presence {
   }
 
   /** Keeps the lease and the key up to date. Calls must not overlap. */
-  async publish(isCalm: boolean): Promise<void> {
-    const lease = await this.#liveLease(isCalm ? RENEW_AFTER_MS : BUSY_RENEW_AFTER_MS);
+  async publish(isHealthy: boolean): Promise<void> {
+    const lease = await this.#liveLease(isHealthy ? RENEW_AFTER_MS : BUSY_RENEW_AFTER_MS);
     const value = JSON.stringify(this.#own());
     if (value === this.#published) return;
     this.#published = undefined;

@@ -69,7 +69,7 @@ export async function handOverCatalog(site: Site, cluster: Cluster): Promise<voi
 /**
  * Recovers a home that is frozen: it was restored, uncleanly elected, or not handed the catalog.
  * @param shared signs as the servers' own user
- * @param warn is told the changes that other copies lose
+ * @param warn receives the changes that other copies lose
  * @returns the set whose copy has become the catalog; undefined if there was no need
  */
 export async function recoverCatalog(

@@ -39,7 +39,7 @@ export function* hostProblems(
     }
   }
   if (state.lacksBackupLocation && serversOn(site, host).some(({ set }) => set)) {
-    yield `${backup!.location} (backup.location) is no directory there. Mount it on every host.`;
+    yield `${backup!.location} (backup.location) is not a directory on this host. Mount it on every host.`;
   }
   // The other hosts vouch for what has changed while this one was away.
   const latest = latestRevision(survey);

@@ -21,7 +21,7 @@ export class Repairs {
     readonly graceMs: number,
   ) {}
 
-  /** The servers that certainly don't serve, and have had their time. */
+  /** The servers that are still unhealthy after the grace period. */
   lasting(problems: readonly ServerProblem[], nowMs: number): Server[] {
     const silent = problems.filter(({ isSilent }) => isSilent).map(({ server }) => server);
     const isCertain = ({ server, isSilent }: ServerProblem) =>

@@ -37,33 +37,40 @@ async function proxied(): Promise<{ proxy: TcpProxy; endpoint: string }> {
   return { proxy, endpoint: `http://${proxy.address}` };
 }
 
-test("S3: objects, ranges and folders; a missing object is told from a failure", options, async () => {
-  const objects = await objectsAt("basics/env=prod");
-  const content = randomBytes(3 << 20);
-  for (const key of ["a/one", "a/two", "a/deeper/three", "ab/four"]) {
-    await objects.put(key, content.subarray(1));
-  }
-  assert.ok((await objects.get("a/one")).equals(content.subarray(1)));
-  assert.deepEqual(await objects.get("a/two", { position: 9, bytes: 5 }), content.subarray(10, 15));
-  assert.deepEqual(await objects.list("a", "tw"), ["two"]);
-  await objects.remove("a/two");
-  await objects.remove("a/two");
-  assert.deepEqual([await objects.list("a"), await objects.list("none")], [["one"], []]);
-  await assert.rejects(objects.get("a/two"), MissingObjectError);
-  await assert.rejects(objects.get("a/one", { position: content.length - 3, bytes: 9 }), MissingObjectError);
+test(
+  "S3: objects, ranges and folders; a missing object is distinguished from a failure",
+  options,
+  async () => {
+    const objects = await objectsAt("basics/env=prod");
+    const content = randomBytes(3 << 20);
+    for (const key of ["a/one", "a/two", "a/deeper/three", "ab/four"]) {
+      await objects.put(key, content.subarray(1));
+    }
+    assert.ok((await objects.get("a/one")).equals(content.subarray(1)));
+    assert.deepEqual(await objects.get("a/two", { position: 9, bytes: 5 }), content.subarray(10, 15));
+    assert.deepEqual(await objects.list("a", "tw"), ["two"]);
+    await objects.remove("a/two");
+    await objects.remove("a/two");
+    assert.deepEqual([await objects.list("a"), await objects.list("none")], [["one"], []]);
+    await assert.rejects(objects.get("a/two"), MissingObjectError);
+    await assert.rejects(
+      objects.get("a/one", { position: content.length - 3, bytes: 9 }),
+      MissingObjectError,
+    );
 
-  const isFailure = (error: Error) =>
-    !(error instanceof MissingObjectError) && !error.message.includes("wrong-secret");
-  const denied = await objectsAt("basics", {
-    credentials: { accessKey: "test-access", secretKey: "wrong-secret" },
-  });
-  await assert.rejects(denied.get("a/one"), isFailure);
-  await assert.rejects(denied.list("a"), /403/);
-  await assert.rejects(
-    (await objectsAt("basics", {}, "no-such-bucket")).list("a"),
-    /the bucket does not exist/,
-  );
-});
+    const isFailure = (error: Error) =>
+      !(error instanceof MissingObjectError) && !error.message.includes("wrong-secret");
+    const denied = await objectsAt("basics", {
+      credentials: { accessKey: "test-access", secretKey: "wrong-secret" },
+    });
+    await assert.rejects(denied.get("a/one"), isFailure);
+    await assert.rejects(denied.list("a"), /403/);
+    await assert.rejects(
+      (await objectsAt("basics", {}, "no-such-bucket")).list("a"),
+      /the bucket does not exist/,
+    );
+  },
+);
 
 longTest("S3: a long listing is complete", options, async () => {
   const objects = await objectsAt("many");

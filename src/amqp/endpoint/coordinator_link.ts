@@ -35,7 +35,7 @@ export class CoordinatorLink extends ReceivingLink {
     const { connection, rollbackWatch } = this.session;
     const { transactions } = connection;
     this.#hasHadCommand = true;
-    // A command is no part of a transaction, whatever its state says.
+    // A command is not part of a transaction, whatever its state says.
     if (delivery.transactionId) transactions.withdraw(delivery.transactionId, delivery);
     let outcome = ACCEPTED;
     const concluded = connection.intake.inOrder(delivery, async () => {

@@ -20,7 +20,7 @@ export const Condition = {
   UNKNOWN_TRANSACTION: "amqp:transaction:unknown-id",
 } as const;
 
-/** An error that the peer is told, in a rejection or when its link or connection is closed. */
+/** An error that is sent to the peer, in a rejection or when its link or connection is closed. */
 export class AmqpError extends Error {
   /** @param field the name of the invalid field */
   constructor(readonly condition: string, message: string, readonly field?: string) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * FIND_TRACE_EVENTS. One record of the trace topic holds events of many topics and groups, so the right to read that
- * topic opens the traces of all teams. This request shows each event to those who may see its topic or group.
+ * topic opens the traces of all teams. This request shows each event to the users who may see its topic or group.
  */
 import { onGroup, onTopic, SUPER_USER } from "../../access/access.ts";
 import { onMessagesOf } from "../../access/copies.ts";

@@ -64,7 +64,7 @@ export interface GroupWatchOptions extends PositionSources {
   readonly retentionMs: (topic?: string) => number;
   /** Whether a master reports the same groups. */
   readonly isCopy: () => boolean;
-  /** Further checks that share each look and its time budget. */
+  /** Further checks that share each scan and its time budget. */
   readonly topicWatch: TopicWatch;
   readonly proxyWatch: ProxyWatch;
 }

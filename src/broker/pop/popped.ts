@@ -58,7 +58,7 @@ export class Popped {
   otherRead: Promise<void> | undefined;
   /** No lease can be stored now, so an immediate retry is pointless. */
   isRefused = false;
-  /** Like `hasMore`, for a look past busy keys or expired messages, which goes on even in a short poll. */
+  /** Like `hasMore`, for a scan past busy keys or expired messages, which goes on even in a short poll. */
   isLookingAhead = false;
   /** The response may take nothing more. */
   isComplete = false;

@@ -82,7 +82,7 @@ export class SendHoldings {
     return quotas.refusal(user, "liteTopics", queues.filter(isNew).length, ResponseCode.LMQ_QUOTA_EXCEEDED);
   }
 
-  /** A queue without a known user counts for the next one who sends to it. */
+  /** A queue without a known user counts for the next user that sends to it. */
   #takeQueue(user: string, queue: string): LiteTopic {
     let liteTopic = this.#liteTopics.get(queue);
     if (liteTopic === undefined) {

@@ -36,7 +36,7 @@ export interface MembershipOptions {
   readonly settings: SourceSettings;
   readonly subscriptions: readonly SubscriptionData[];
   readonly onConnect: (connection: Connection, address: string) => void;
-  /** Called after each look at the routes. */
+  /** Called after each route update. */
   readonly onSources: (sources: Iterable<Source>) => void;
   /** Called once for each topic that does not exist yet. */
   readonly onMissing?: (topic: string) => void;
@@ -65,7 +65,7 @@ export class Membership {
       tls: options.tls,
       onConnect: (connection, address) => {
         options.onConnect(connection, address);
-        // After a restart, the next look at the route sends a new heartbeat.
+        // After a restart, the next route update sends a new heartbeat.
         connection.onClose(() => this.#masters.delete(address));
       },
     });

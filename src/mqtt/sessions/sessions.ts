@@ -400,7 +400,7 @@ export class Sessions {
     return membership;
   }
 
-  /** False if it is no member of such a share. The caller saves the session. */
+  /** False if it is not a member of such a share. The caller saves the session. */
   leave(session: Session, text: string): boolean {
     const membership = session.memberships?.get(text);
     if (membership !== undefined) this.#forget(session, membership);

@@ -7,7 +7,7 @@ export const groupStatusRequest = header({
   consumerGroup: optional(text),
   /** Includes its retry topics and lite topics. Dead letters and delayed retries are counted for all topics. */
   topic: optional(text),
-  /** With `mqtt`, only the notable groups of MQTT, which spares a look at the queues of all others. */
+  /** With `mqtt`, only the notable groups of MQTT, which avoids scanning the queues of all others. */
   protocol: optional(text),
 });
 

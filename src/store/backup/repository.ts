@@ -87,7 +87,7 @@ export class Repository {
   async chunksOf({ blob, isList }: Content): Promise<string[]> {
     const hashes = isList ? (await this.chunk(blob)).toString().split("\n") : [blob];
     if (hashes.every((hash) => HASH.test(hash))) return hashes;
-    throw new Error(`${this.objects.name}/chunks/${blob} is no list of chunks`);
+    throw new Error(`${this.objects.name}/chunks/${blob} is not a list of chunks`);
   }
 
   /** @throws if it is missing or does not match its name */

@@ -129,7 +129,7 @@ async function prepare(production: Production) {
 onProduction(
   { brokerSettings: { groupStallTime: 1000 }, prepare, skip: notAllInterop ?? promtoolMissing },
   (test) => {
-    test("the administrator is told of each faulty group, with its backlog on both sets", async (world) => {
+    test("the administrator sees each faulty group, with its backlog on both sets", async (world) => {
       const { production, fires } = world;
       const found = await problems(production.admin, groupProblems());
       assert.equal(found.find(({ values }) => values.group === "shop-absent").values.count, 5);
@@ -138,7 +138,7 @@ onProduction(
       for (const alert of new Set(Object.values(GROUP_FAULTS).map(([, alert]) => alert))) await fires(alert);
     });
 
-    test("a team is told of its own faulty groups only", async ({ production, team }) => {
+    test("a team sees only its own faulty groups", async ({ production, team }) => {
       await problems(team, groupProblems((group) => !group.startsWith("bank")));
       const { text } = await (await logIn(production, team)).sees("/", /shop-absent has 5 messages waiting/);
       assert.doesNotMatch(text, /bank-absent/);

@@ -93,7 +93,7 @@ test("a request counts for its signer, unless a super user has passed it on for 
   );
 });
 
-test("a connection beyond its user's quota is told so and closed", () => {
+test("a connection beyond its user's quota gets an error and is closed", () => {
   const { quotas, admitted } = opened();
   quotas.use({ isEdited: true, quotas: [{ type: "User", name: "team", limits: { connections: 1 } }] });
   admitted("team", PULL, admitted("team", PULL).connection);

@@ -31,7 +31,7 @@ function createParent(broker: ClosedBroker): Promise<void> {
   });
 }
 
-test("the light queue of a lite topic is open exactly to those who may read its parent", () =>
+test("the light queue of a lite topic needs exactly the right to read its parent", () =>
   withBroker(LITE, async (broker) => {
     await createParent(broker);
     assert.equal(

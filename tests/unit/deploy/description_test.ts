@@ -236,7 +236,7 @@ test("new sets spread masters and slaves evenly, and take no name or port that i
   assert.deepEqual([name, port, grpcPort, metricsPort], ["broker-27", 11171, 8107, 5817]);
 });
 
-test("versions of etcd and the servers' own users are told by their whole names", () => {
+test("versions of etcd and the servers' own users are recognized by their whole names", () => {
   assert.deepEqual(["3.4.0", "3.10.1", "4.0.0", "3.3.25", "2.3.4.0", ""].filter(isRecentEtcd), [
     "3.4.0",
     "3.10.1",

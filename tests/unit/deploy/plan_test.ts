@@ -370,7 +370,7 @@ withCluster("every problem of every host is named at once", async (folder, surve
   folder.edit("backup", { location: "/backups" });
   assert.match(
     (await problemsWith({ b: { lacksBackupLocation: true } })).join(),
-    /^b: \/backups .* is no directory there/,
+    /^b: \/backups .* is not a directory on this host/,
   );
   folder.edit("sets.0.port", 20911);
   assert.match((await problemsWith({}))[0], /^a: it was deployed with "broker-a on port 10911"/);

@@ -302,7 +302,7 @@ test("addTopic() lists nothing where one of the brokers is unknown", () => {
   assert.equal(table.route("T1")!.queueDatas[0].readQueueNums, 1);
 });
 
-test("a new smallest id is reported to those who were there before", () => {
+test("a new smallest id is reported to the earlier members", () => {
   const fixture = new Fixture();
   fixture.register("a", 2);
   fixture.register("a", 3);

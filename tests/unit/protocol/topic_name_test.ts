@@ -102,7 +102,7 @@ test("clients may not send to topics where the broker keeps its own messages", (
   assert.equal(isForbiddenToSend("TopicA"), false);
 });
 
-test("a retry topic is told by its prefix", () => {
+test("a retry topic is recognized by its prefix", () => {
   assert.equal(isRetryTopic(retryTopicOf("g")), true);
   assert.equal(isRetryTopic("%DLQ%g"), false);
 });

@@ -196,7 +196,7 @@ describe("a store on a failing disk", () => {
     assert.deepEqual(store.appendBatch(batch).map(({ queueOffset }) => queueOffset), [1, 2, 3, 4]);
   });
 
-  test("after a write error that is no want of space, only a restart helps, and it is an unclean one", async () => {
+  test("after a write error other than ENOSPC, only a restart helps, and it is an unclean one", async () => {
     await open();
     await append("a");
     files.fail({ operation: "write", code: "EIO", path: /commitlog/ });
@@ -211,7 +211,7 @@ describe("a store on a failing disk", () => {
     assert.equal(store.append(draft("T", "b")).queueOffset, 1);
   });
 
-  test("after a failed sync nothing is acknowledged or taken, not even by way of a full disk", async () => {
+  test("after a failed sync nothing is acknowledged or accepted, even after a full disk recovers", async () => {
     await open({ flushMode: "SYNC" });
     await append("a");
     const flushed = store.flushedOffset;

@@ -117,7 +117,7 @@ export class DiskWatch {
     try {
       if (lacksUntilMs > note.lacksUntilMs) note.noteEarlyDeletion(lacksUntilMs);
     } catch {
-      // The disk is full. The next look tries again.
+      // The disk is full. The next check tries again.
     }
     return problem ?? (wouldLoseMessages ? "a disk is fuller than diskSpaceCleanForciblyRatio" : undefined);
   }

@@ -63,7 +63,7 @@ export class MemberPorts {
   }
 }
 
-/** Passes the requests of one port to the current opening, by way of the relay. */
+/** Passes the requests of one port to the current opening, through the relay. */
 class Front extends Dispatch implements RelayPort {
   serving: Dispatch | undefined;
   forwarding: Dispatch | undefined;

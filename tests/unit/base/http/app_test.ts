@@ -36,7 +36,7 @@ test("the view receives the local address, with mapped IPv4 as plain IPv4", asyn
   assert.equal(await mapped.text(), "10.1.2.3:9876");
 });
 
-test("other paths, and name servers where there is no view of them, answer 404", async () => {
+test("other paths, and the name servers' page on a server without it, answer 404", async () => {
   const app = httpApp({ nameServers: () => [] });
   assert.equal((await app.request("/rocketmq/nsaddrs", {}, reachedAt("127.0.0.1"))).status, 404);
   assert.equal((await app.request("/", {}, reachedAt("127.0.0.1"))).status, 404);

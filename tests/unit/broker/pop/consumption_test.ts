@@ -110,7 +110,7 @@ test("a paused broker refuses pops until it starts again, and a stop answers tho
   assert.deepEqual([later.response?.code, held.hasMsg], [ResponseCode.POLLING_TIMEOUT, "false"]);
 });
 
-test("requests that wait at a deleted topic are told so, and recreate no offset", async () => {
+test("requests that wait at a deleted topic fail, and recreate no offset", async () => {
   await using parts = await PopParts.with(["a"]);
   const { topics, offsets } = parts.parts;
   await parts.popNow();

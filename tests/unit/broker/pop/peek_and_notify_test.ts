@@ -88,7 +88,7 @@ test("a notification filters only with a whole expression, and only if the broke
   assert.equal(await hasMessage(parts, { exp: "other" }), true);
 });
 
-test("held pops are counted by queue, and a notification too many is told so", async () => {
+test("held pops are counted by queue, and a notification beyond the limit is rejected", async () => {
   await using parts = await PopParts.with([], { pairs: ["popPollingSize=1"] });
   parts.popLater({ header: { queueId: "0" } });
   const countAt = async (queueId: string) =>

@@ -174,7 +174,7 @@ test("a disk read that fails unexpectedly fails its pop", async () => {
   assert.deepEqual(bodiesOf(await parts.popNow()), ["a"]);
 });
 
-test("a pop that finds too many held is told so", async () => {
+test("a pop beyond the limit of held pops is rejected", async () => {
   await using parts = await PopParts.with([], { pairs: ["popPollingSize=1"] });
   const pops = [1, 2, 3].map(() => parts.popLater());
   await parts.settled();

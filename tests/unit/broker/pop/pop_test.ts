@@ -757,7 +757,7 @@ test("a message that was sent to a light queue by its name is popped with those 
   await parts.close();
 });
 
-test("a sector that can't be read keeps a group from its queue, and is told once; the others are popped", async () => {
+test("a sector that can't be read blocks only its own queue, and is logged once", async () => {
   const before = await broker({ queueCount: 2 });
   for (const queueId of ["0", "1"]) {
     for (const n of [1, 2]) {

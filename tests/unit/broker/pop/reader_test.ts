@@ -249,7 +249,7 @@ test("a queue is skipped for its busy keys only while a read would find nothing 
   assert.equal(hasOnlyBusyKeys(), false);
 });
 
-test("a look past a busy key doubles its reads, and lets other requests run after 1024 messages", async () => {
+test("a scan past a busy key doubles its reads, and lets other requests run after 1024 messages", async () => {
   await using world = await withKeys([...Array(2100).fill("a"), "b"]);
   const one = { ...BY_KEY, maxCount: 1 };
   world.read(one);
@@ -466,7 +466,7 @@ test("a pop that has passed only expired messages looks further at once, since n
   }
 });
 
-test("a look past a busy key ends after a megabyte, and only its large reads count as bulk", async () => {
+test("a scan past a busy key ends after a megabyte, and only its large reads count as bulk", async () => {
   await using world = await withKeys(Array(20).fill("a"));
   const { store } = world.broker.parts;
   const { getMessages } = store;

@@ -93,7 +93,7 @@ test("a holder keeps only a client id that can name a member", () => {
   assert.deepEqual([holderOf(address, "a").isRenewed, holderOf(address, "a", true).isRenewed], [false, true]);
 });
 
-test("only an unordered pop of an ordinary topic takes records without a look at them", () => {
+test("only an unordered pop of an ordinary topic takes records without parsing them", () => {
   assert.deepEqual(["T", "%RETRY%G_T", liteQueueOf("T", "a")].map((topic) => takesAll(QUERY, topic)), [
     true,
     false,

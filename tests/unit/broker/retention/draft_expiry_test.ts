@@ -36,7 +36,7 @@ test("only a positive whole number is a time to live, and any expiry sets the fl
   assert.deepEqual(sent({ EXPIRES_AT_MS: "7" }), [COMPRESSED | EXPIRES, { EXPIRES_AT_MS: "7" }]);
 });
 
-test("a delayed message must outlive its delay, and is told both times", () => {
+test("a delayed message must outlive its delay, and the error names both times", () => {
   const check = (expiresMs: number, dueMs: number) => () =>
     requireAliveWhenDue(draftWith({ EXPIRES_AT_MS: `${expiresMs}` }), 1000, dueMs);
   check(1501, 1500)();

@@ -392,7 +392,7 @@ describe("when delivery fails", () => {
       await start({ files: broker.files, clock: broker.clock });
     });
 
-    test("in the log costs one message, which is told and set aside after a minute", async () => {
+    test("in the log costs one message, which is logged and set aside after a minute", async () => {
       badRecord(broker, SCHEDULE, 0, 1);
       await pass(59_000);
       assert.deepEqual(await broker.bodies("T"), ["a"], "it may be readable again");

@@ -395,7 +395,7 @@ describe("a send is rejected for", () => {
     );
   });
 
-  test("a disk that rejects the write: SERVICE_NOT_AVAILABLE, also to those who were waiting", async () => {
+  test("a disk that rejects the write: SERVICE_NOT_AVAILABLE, also for waiting sends", async () => {
     broker.createTopic("T");
     broker.files.fail({ operation: "write", code: "ENOSPC", path: /commitlog/ });
     const answers = await Promise.all(["a", "b", "c"].map((body) => broker.send({ topic: "T", body })));
@@ -947,7 +947,7 @@ describe("when a send is answered", () => {
     assert.deepEqual(await broker.bodies("T"), ["a", "b", "c"]);
   });
 
-  test("a flush that takes too long: FLUSH_DISK_TIMEOUT, with everything that a stored message is told", async () => {
+  test("a flush that takes too long: FLUSH_DISK_TIMEOUT, with all fields of a successful response", async () => {
     await start("flushDiskType=SYNC_FLUSH");
     broker.createTopic("T");
     const hold = broker.files.holdSyncs();

@@ -719,7 +719,7 @@ describe("an operator", () => {
     assert.deepEqual(await broker.bodies("T"), ["a"]);
   });
 
-  test("is told when an id is not that of a half message", async () => {
+  test("fails if the id is not that of a half message", async () => {
     await broker.send({ topic: "T" });
     const { physicalOffset } = await broker.last("T");
     const ofPlain = "0A01020300002A9F" + physicalOffset.toString(16).padStart(16, "0");

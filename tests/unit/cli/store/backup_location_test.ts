@@ -65,7 +65,7 @@ test("a manifest that contradicts itself or its chunks is not restored", () =>
     const list = Buffer.from("../../outside");
     writeFileSync(join(backups, "chunks", hashOf(list)), gzipSync(list));
     const forgeries: [RegExp, (manifest: unknown) => unknown][] = [
-      [/is no list of chunks/, ({ log }) => Object.assign(log[0], { blob: hashOf(list), isList: true })],
+      [/is not a list of chunks/, ({ log }) => Object.assign(log[0], { blob: hashOf(list), isList: true })],
       [/does not have the length/, ({ log }) => log.at(-1).bytes++],
       [/its log files are not consecutive/, ({ log }) => log.splice(1, 1)],
       [/invalid logFileBytes/, (manifest) => manifest.logFileBytes = 0],

@@ -233,7 +233,7 @@ describe("after a crash", () => {
       ["of another queue", () => files.damage(OLD_FILE, 5 * 20, files.read(QUEUE_FILE).subarray(0, 12 * 20))],
     ];
     for (const [what, damage] of damages) {
-      test(`${what}: they are found out, and made again of the log`, async () => {
+      test(`${what}: they are detected and rebuilt from the log`, async () => {
         await bury(bodies.map((body) => draft("Old", body)));
         killed();
         damage();

@@ -167,7 +167,7 @@ test("an abort file is restored only if it is gone, with the doubt that it had, 
   assert.equal((await take(files)).doubtfulFrom, 1234);
 });
 
-test("an import opens a store that a broker would refuse, and is told of data that nobody uses", async () => {
+test("an import opens a store that a broker would refuse, and reports unused data", async () => {
   const files = new MemoryFiles();
   for (
     const path of [

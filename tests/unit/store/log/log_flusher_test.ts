@@ -129,7 +129,7 @@ test("SYNC flush also flushes unrequested data at the next interval", async () =
   assert.equal(log.flushedOffset, log.writtenOffset);
 });
 
-test("a failed sync is told once, and never tried again", async () => {
+test("a failed sync is reported once, and never retried", async () => {
   const { files, clock, log, flusher, flushed, failures, write } = newFlusher("SYNC");
   write();
   files.fail({ operation: "sync", code: "EIO" });

@@ -62,7 +62,7 @@ test("clearing one source's reason keeps the other reasons", () => {
   refusal.check();
 });
 
-test("a source's reason gives way only to a graver one, and among equals the first is told", () => {
+test("a source's reason is replaced only by a more severe one, and among equals the first is reported", () => {
   const refusal = new Refusal();
   const messageAfter = (
     reason: RefusalReason,

@@ -139,7 +139,7 @@ describe("queues after a clean stop", () => {
     }],
   ];
   for (const [what, change] of changes) {
-    test(`${what}: it is found out at the first use, told, and made good`, async () => {
+    test(`${what}: it is detected on first use, logged and rebuilt`, async () => {
       change();
       await open();
       const notes = await logged(() => append(COUNT, 1, ["A"]), "error");
@@ -152,7 +152,7 @@ describe("queues after a clean stop", () => {
       await checkAll(COUNT + 1, ["A"]);
     });
 
-    test(`${what}: it is found out although nobody asks`, async () => {
+    test(`${what}: it is detected in the background`, async () => {
       change();
       await open();
       const notes = await logged(() => Promise.resolve(clock.advance(1000)), "error");

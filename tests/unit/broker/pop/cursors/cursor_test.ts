@@ -269,7 +269,7 @@ test("a group looks past busy keys until it holds twice what is free, and always
   assert.equal(stops(0), false);
 });
 
-test("a look past busy keys may take what keeps the group within its share, and 100,000 in one queue", () => {
+test("a scan past busy keys may take what keeps the group within its share, and 100,000 in one queue", () => {
   const table = new CursorTable();
   holding(300, waitingLease(1), table, { ...QUEUE, queueId: 1 });
   const cursor = holding(10, waitingLease(1), table);

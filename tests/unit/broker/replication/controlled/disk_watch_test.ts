@@ -101,7 +101,7 @@ test("a member is less fit until what it deleted early would have expired, thoug
   assert.match(watch.problem, /the state of the disk is unknown/);
 });
 
-test("a look that waits for the controller is not overtaken, and a lasting problem is logged once", async () => {
+test("a check that waits for the controller is not overtaken, and a lasting problem is logged once", async () => {
   const { look } = watched();
   const answering = Promise.withResolvers();
   await look(BROKEN);

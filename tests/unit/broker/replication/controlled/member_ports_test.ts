@@ -55,7 +55,7 @@ test("a port outlasts a role change, and closes once: with a stop, or with the m
   assert.deepEqual(events, ["close 101", "refuse", "close 102", "refuse"]);
 });
 
-test("between two openings requests go to the relay, and only those who have sent messages stay connected", async () => {
+test("between two openings requests go to the relay, and only producers stay connected", async () => {
   const { fronts, listen } = newPorts();
   const port = await listen(0, true);
   const [consumer, both] = [new MemoryConnection(), new MemoryConnection()];

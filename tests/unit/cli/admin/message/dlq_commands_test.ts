@@ -128,7 +128,7 @@ describe("rmq dlq", () => {
     ]);
   });
 
-  test("a resent message is no repeat of its original", async () => {
+  test("a resent message does not count as a duplicate of its original", async () => {
     await rmq.ok("topic", "create", "once", "--dedup-window", "1h");
     await rmq.ok("topic", "create", "%DLQ%once", "--queues", "1");
     const producer = new Producer({ nameServers: cluster.nameServer.address, group: "burying" });
