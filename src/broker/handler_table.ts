@@ -16,6 +16,7 @@ import { groupMembersHandlers } from "./clients/group_members.ts";
 import { heartbeatHandlers } from "./clients/heartbeat.ts";
 import { LockQuorum } from "./clients/lock_quorum.ts";
 import { queueLockHandlers } from "./clients/lock_requests.ts";
+import { checkNamespaces } from "./clients/namespaces.ts";
 import { queryAssignmentHandlers } from "./clients/query_assignment.ts";
 import { followMqadmin } from "./copies/mqadmin_sequences.ts";
 import { cloneCopies } from "./copies/clone.ts";
@@ -81,6 +82,7 @@ export function brokerDispatch(
   const dispatch = new Dispatch(
     parts.staticTopics.translating(brokerRole === "SLAVE" ? onSlave(handlers, parts.isActing) : handlers),
   );
+  checkNamespaces(parts, dispatch);
   dispatch.watch(parts.slow);
   if (brokerRole !== "SLAVE") {
     followMqadmin(parts, dispatch, parts.diagnostics.allows);

@@ -22,6 +22,7 @@ import {
 } from "./expectations.ts";
 import { KEEP_UNTIL_CONSUMED, unkeptKindOf } from "./keep.ts";
 import { LiteAttribute } from "./lite.ts";
+import { ANY_NAMESPACE, isValidNamespace, NAMESPACE } from "./namespace.ts";
 import { POP_FROM, popFromMs } from "./pop_start.ts";
 import {
   DLQ_RESERVE_TIME,
@@ -98,6 +99,29 @@ const SILENCE_ATTRIBUTE: Attribute = {
     summary: (end) => [`silenced until ${end}`, `静默至 ${end}`],
   },
 };
+
+/** @param defaultText see `AttributeSetting`. A topic has `any` only if its namespaces share it on purpose. */
+function namespaceAttribute(defaultText: string): Attribute {
+  return {
+    changeable: true,
+    problem: (value) => isValidNamespace(value) ? undefined : "is not any or the name of a namespace",
+    setting: {
+      option: "namespace",
+      placeholder: "NAME|any",
+      help: "Refuse 5.x clients that name another namespace",
+      label: ["Namespace", "命名空间"],
+      hint: [
+        "5.x clients of other namespaces are refused; any allows all.",
+        "拒绝其他命名空间的 5.x 客户端；any 表示允许全部。",
+      ],
+      isRare: true,
+      defaultText,
+      takes: "any, or a name of letters, digits and _.%|-",
+      parse: (text) => isValidNamespace(text) && text !== "unset" ? text : undefined,
+      summary: (name) => [`namespace ${name}`, `命名空间 ${name}`],
+    },
+  };
+}
 
 export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<string, TopicAttribute>([
   ["queue.type", { changeable: false, problem: oneOf(["SimpleCQ", "BatchCQ"]) }],
@@ -187,6 +211,7 @@ export const TOPIC_ATTRIBUTES: ReadonlyMap<string, TopicAttribute> = new Map<str
       summary: (time) => [`dedup window ${time}`, `去重窗口 ${time}`],
     },
   }],
+  [NAMESPACE, namespaceAttribute("unset")],
   [SILENCE, SILENCE_ATTRIBUTE],
 ]);
 
@@ -332,6 +357,7 @@ export const GROUP_ATTRIBUTES: ReadonlyMap<string, Attribute> = new Map<string, 
       summary: (percent) => [`${percent}% of deliveries may fail`, `允许 ${percent}% 的投递失败`],
     },
   }],
+  [NAMESPACE, namespaceAttribute(ANY_NAMESPACE)],
   [SILENCE, SILENCE_ATTRIBUTE],
   [LiteAttribute.BIND_TOPIC, { changeable: true, problem: () => undefined }],
   [LiteAttribute.MODEL, { changeable: true, problem: oneOf(["Shared", "Exclusive"]) }],

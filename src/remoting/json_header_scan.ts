@@ -33,8 +33,14 @@ const SERIALIZER = Buffer.from('"serializeTypeCurrentRPC":"');
 const VERSION = Buffer.from('"version":');
 
 /** The fields that clients' hooks add, numbered after the letters. */
-export const LongField = { ACCESS_KEY: 26, REQUEST_TYPE: 27, SECURITY_TOKEN: 28, SIGNATURE: 29 } as const;
-const LONG_NAMES = ["AccessKey", "ReqT", "SecurityToken", "Signature"].map((name) => Buffer.from(name));
+export const LongField = {
+  ACCESS_KEY: 26,
+  REQUEST_TYPE: 27,
+  SECURITY_TOKEN: 28,
+  SIGNATURE: 29,
+  NAMESPACE: 30,
+} as const;
+const LONG_NAMES = ["AccessKey", "ReqT", "SecurityToken", "Signature", "ns"].map((name) => Buffer.from(name));
 /** One for each bit of an integer. */
 const FIELD_COUNT = 32;
 

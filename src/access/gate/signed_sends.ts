@@ -93,7 +93,8 @@ export class SignedSends {
   }
 
   #read(scan: JsonHeaderScan, headerStart: number): SignedHeader | undefined {
-    if (scan.hasOtherFields || !VARYING.every((field) => scan.has(field))) return undefined;
+    if (scan.hasOtherFields || scan.has(LongField.NAMESPACE)) return undefined;
+    if (!VARYING.every((field) => scan.has(field))) return undefined;
     const username = this.#text(scan, LongField.ACCESS_KEY);
     const topic = this.#text(scan, TOPIC);
     if (username === undefined || topic === undefined) return undefined;

@@ -27,6 +27,7 @@ import { ResponseError } from "../../protocol/response_error.ts";
 import { isProxyId } from "../../requests/heartbeats.ts";
 import type { Subscription } from "../filter/subscription.ts";
 import type { GroupSubscriptions } from "./group_subscriptions.ts";
+import { NamespaceUses } from "./namespaces.ts";
 import { QueueOwners } from "./queue_owners.ts";
 import { SharedIds, type Standby } from "./shared_ids.ts";
 import { SkippedMessages } from "./skipped_messages.ts";
@@ -55,6 +56,8 @@ export interface ClientIdentity {
   /** By name, such as JAVA. */
   readonly language: string;
   readonly version: number;
+  /** See `protocol/namespace.ts`. */
+  readonly namespace?: string | undefined;
 }
 
 /** A client in a group. */
@@ -117,6 +120,7 @@ export class Clients {
   readonly largeHeartbeats = new StepQueue();
   readonly wanted: SubscriptionTable;
   readonly skipped: SkippedMessages;
+  readonly namespaces: NamespaceUses;
   readonly hasGuard: (group: string) => boolean;
   readonly #options: ClientsOptions;
   readonly #producers = new Map<string, MemberTable>();
@@ -133,6 +137,7 @@ export class Clients {
     this.hasGuard = options.hasGuard ?? (() => true);
     this.wanted = new SubscriptionTable(options.clock, this.hasGuard);
     this.skipped = new SkippedMessages(options.clock);
+    this.namespaces = new NamespaceUses(options.clock);
   }
 
   /** See `OnlineGroup.isGuarded`. */
@@ -282,6 +287,7 @@ export class Clients {
     }
     yield* this.wanted.removeExpired((group) => this.#consumers.has(group));
     this.skipped.removeExpired();
+    yield* this.namespaces.removeExpired();
   }
 
   #expire(group: string, member: GroupMember, role: "producer" | "consumer"): void {

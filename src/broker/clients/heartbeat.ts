@@ -13,6 +13,7 @@ import { Perm, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
 import { heartbeatResponse, unregisterClientRequest } from "../../protocol/headers/client.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
+import { NAMESPACE_FIELD, namespaceRefusal } from "../../protocol/namespace.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
@@ -29,7 +30,7 @@ export interface HeartbeatOptions {
   readonly clock: Clock;
   readonly clients: Clients;
   readonly groups: Pick<Groups, "find" | "get">;
-  readonly topics: Pick<Topics, "createForSendBack" | "isOrderTopic">;
+  readonly topics: Pick<Topics, "get" | "createForSendBack" | "isOrderTopic">;
   readonly filters: Pick<ConsumerFilters, "register">;
   readonly settings: () => HeartbeatSettings;
 }
@@ -71,13 +72,19 @@ export function heartbeatHandlers(
 
 function* serveHeartbeat(
   clock: Clock,
-  { body, connection, command: { language, version } }: Request,
+  { body, fields: given, connection, command: { language, version } }: Request,
   register: (client: ClientIdentity, heartbeat: Heartbeat) => boolean,
 ): Steps<Response> {
   const heartbeat = decodeHeartbeat(body, clock.nowMs());
   checkHeartbeatSize(heartbeat);
   const { clientId } = heartbeat;
-  const client = { connection, clientId, language: LANGUAGES[language] ?? "OTHER", version };
+  const client = {
+    connection,
+    clientId,
+    language: LANGUAGES[language] ?? "OTHER",
+    version,
+    namespace: given?.[NAMESPACE_FIELD],
+  };
   let wantsSubscriptions = false;
   for (const part of partsOf(heartbeat)) {
     yield;
@@ -130,7 +137,11 @@ function answerInSteps(request: Request, steps: Steps<Response>): Steps {
   })();
 }
 
-/** Registers the client in its groups. @returns whether its next heartbeat must include the subscriptions */
+/**
+ * Registers the client in its groups.
+ * @returns whether its next heartbeat must include the subscriptions
+ * @throws ResponseError if one is of another namespace; the client is registered in the rest
+ */
 export function registerClient(
   options: HeartbeatOptions,
   client: ClientIdentity,
@@ -139,8 +150,13 @@ export function registerClient(
   checkHeartbeatSize(heartbeat);
   const isVersion2 = heartbeat.fingerprint !== 0;
   let wantsSubscriptions = !isVersion2;
+  let refusal: ResponseError | undefined;
   for (const data of heartbeat.consumers) {
-    if (registerConsumer(options, client, data, heartbeat)) wantsSubscriptions = true;
+    const refused = refusalOf(options, client, data);
+    refusal ??= refused;
+    // As a member, it would hold queues that it can't read.
+    if (refused !== undefined) options.clients.unregisterConsumer(data.groupName, client.connection, true);
+    else if (registerConsumer(options, client, data, heartbeat)) wantsSubscriptions = true;
   }
   const { clients } = options;
   const { registersProducers = true, rejectTransactions } = options.settings();
@@ -149,7 +165,14 @@ export function registerClient(
     registersProducers || !rejectTransactions ||
     clients.producers(group)?.some(({ connection }) => connection.id === client.connection.id);
   for (const group of heartbeat.producerGroups) if (isWanted(group)) clients.registerProducer(group, client);
+  if (refusal !== undefined) throw refusal;
   return wantsSubscriptions;
+}
+
+function refusalOf({ groups, topics }: HeartbeatOptions, { namespace }: ClientIdentity, data: ConsumerData) {
+  if (!namespace) return undefined;
+  const subscribed = data.subscriptionDataSet.map(({ topic }) => topics.get(topic));
+  return namespaceRefusal(namespace, groups.get(data.groupName), ...subscribed);
 }
 
 /** Silently skips a group that may not be created, so that the client's other groups still register. */

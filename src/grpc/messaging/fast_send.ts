@@ -18,6 +18,7 @@ import { Encoding, MessageType } from "../generated/definition_pb.ts";
 import { Reader } from "../wire/reader.ts";
 import { CallConnection } from "./broker_call.ts";
 import { ANY_QUEUE, fifoQueueOf } from "../../protocol/fifo_queue.ts";
+import { NAMESPACE } from "../../protocol/namespace.ts";
 import { bornTimeOf, MessageField, SEND_ENTRIES, SendEntryField, SystemField } from "./message_fields.ts";
 import {
   BORN_HOST,
@@ -108,6 +109,7 @@ export class FastGrpcSends implements EncodedSend {
     const settings = broker.settings();
     const config = broker.topics.get(this.topic);
     if (config === undefined || writableQueueCount(config) <= 0) return false;
+    if (config.attributes.has(NAMESPACE)) return false;
     const group = this.#group;
     const type = group.length > 0 ? MessageType.FIFO : MessageType.NORMAL;
     if (!this.#isWithin(settings) || !acceptedTypes(broker, config).includes(type)) return false;

@@ -9,6 +9,7 @@ import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isBeyondLimit, limitsDeliveries, maxAttemptsOf } from "../../protocol/attempts.ts";
 import { ALL_QUEUES, PopInitMode } from "../../protocol/headers/pop.ts";
 import { isCopyTopic, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import { requireNamespace } from "../../protocol/namespace.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { isCongested } from "../../remoting/connection.ts";
 import type { Queues } from "../backend.ts";
@@ -103,6 +104,7 @@ function receive(context: Context, call: GrpcCall, request: ReceiveRequest): voi
   const subscription = subscriptionOf(broker, topic, request.filter);
   const { tagsSet: tags, subString, expressionType } = subscription;
   const config = requireGroup(broker, group);
+  if (request.namespace !== "") requireNamespace(request.namespace, broker.topics.get(topic), config);
   const isLite = receivesLite(config, topic);
   const maxAttempts = maxAttemptsOf(config);
   const session = renews ? context.sessions.of(call) : undefined;

@@ -3,7 +3,7 @@
 import type { Buffer } from "node:buffer";
 import { FilterType } from "../generated/definition_pb.ts";
 import { Reader } from "../wire/reader.ts";
-import { RESOURCE_NAME } from "./resources.ts";
+import { RESOURCE_NAME, RESOURCE_NAMESPACE } from "./resources.ts";
 
 const RequestField = {
   GROUP: 1,
@@ -23,6 +23,7 @@ const BROKER_NAME = 1;
 export class ReceiveRequest {
   group = "";
   topic = "";
+  namespace = "";
   brokerName = "";
   readonly filter = { type: FilterType.FILTER_TYPE_UNSPECIFIED, expression: "" };
   batchSize = 0;
@@ -35,7 +36,7 @@ export class ReceiveRequest {
   constructor(bytes: Buffer) {
     for (const reader = new Reader(bytes); reader.next();) {
       const { field } = reader;
-      if (field === RequestField.GROUP) this.group = reader.stringAt(RESOURCE_NAME, "name");
+      if (field === RequestField.GROUP) this.#readGroup(reader.message());
       else if (field === RequestField.MESSAGE_QUEUE) this.#readQueue(reader.message());
       else if (field === RequestField.FILTER) this.#readFilter(reader.message());
       else if (field === RequestField.BATCH_SIZE) this.batchSize = reader.int();
@@ -43,6 +44,13 @@ export class ReceiveRequest {
       else if (field === RequestField.AUTO_RENEW) this.autoRenew = reader.int() !== 0;
       else if (field === RequestField.LONG_POLLING_TIMEOUT) this.pollingMs = reader.milliseconds();
       else if (field === RequestField.ATTEMPT_ID) this.attemptId = reader.string();
+    }
+  }
+
+  #readGroup(reader: Reader): void {
+    while (reader.next()) {
+      if (reader.field === RESOURCE_NAME) this.group = reader.name();
+      else if (reader.field === RESOURCE_NAMESPACE) this.namespace = reader.name();
     }
   }
 

@@ -21,6 +21,7 @@ import { StatusError } from "./status.ts";
 
 /** The field `name` of a `Resource`. */
 export const RESOURCE_NAME = 2;
+export const RESOURCE_NAMESPACE = 1;
 
 const MAX_EXPRESSION_LENGTH = 64 << 10;
 /** Without PRIORITY: a client from before that type rejects any route that lists it. */

@@ -22,6 +22,7 @@ import { CallConnection } from "./broker_call.ts";
 import { authorize } from "./caller.ts";
 import type { Context } from "./context.ts";
 import { ANY_QUEUE, fifoQueueOf } from "../../protocol/fifo_queue.ts";
+import { requireNamespace } from "../../protocol/namespace.ts";
 import { bornTimeOf, SEND_ENTRIES, SendEntryField } from "./message_fields.ts";
 import { acceptedTypes, topicNotFound, topicTypeOf, validTopic } from "./resources.ts";
 import { decodeSendRequest, type SentMessage } from "./send_request.ts";
@@ -174,6 +175,7 @@ function prepare(broker: Backend, config: TopicConfig, messages: SentMessage[], 
   const accepted = acceptedTypes(broker, config);
   let byteCount = 0;
   for (const message of messages) {
+    requireNamespace(message.namespace, config);
     message.body = storedBody(message, settings.maxMessageBytes);
     byteCount += message.body.length;
     if (byteCount > settings.grpcMaxRequestBytes) {

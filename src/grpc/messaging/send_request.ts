@@ -4,7 +4,7 @@ import type { Buffer } from "node:buffer";
 import { Code, Encoding, MessageType } from "../generated/definition_pb.ts";
 import { Reader } from "../wire/reader.ts";
 import { MessageField, SystemField } from "./message_fields.ts";
-import { RESOURCE_NAME } from "./resources.ts";
+import { RESOURCE_NAME, RESOURCE_NAMESPACE } from "./resources.ts";
 import { StatusError } from "./status.ts";
 
 const MAX_MESSAGES = 1024;
@@ -15,6 +15,7 @@ const NO_BODY = new Uint8Array(0);
 /** A message as the producer sent it. Empty strings stand for absent fields. */
 export class SentMessage {
   topic = "";
+  namespace = "";
   body: Uint8Array = NO_BODY;
   readonly userProperties: [name: string, value: string][] = [];
   readonly keys: string[] = [];
@@ -69,7 +70,10 @@ function readMessage(reader: Reader, maxItems: number): SentMessage {
   while (reader.next() && message.itemCount <= maxItems) {
     switch (reader.field) {
       case MessageField.TOPIC:
-        message.topic = reader.stringAt(RESOURCE_NAME, "name");
+        {
+          message.topic = reader.stringAt(RESOURCE_NAME, "name");
+          message.namespace = reader.stringAt(RESOURCE_NAMESPACE, "name");
+        }
         break;
       case MessageField.USER_PROPERTIES:
         message.userProperties.push([reader.stringAt(1), reader.stringAt(2)]);

@@ -2,6 +2,7 @@
 /** Telemetry, Heartbeat and NotifyClientTermination: a client's life cycle. [RMQ ClientActivity] */
 import type { Buffer } from "node:buffer";
 import { type Need, onGroup, onTopic } from "../../access/access.ts";
+import { requireNamespace } from "../../protocol/namespace.ts";
 import type { GrpcCall } from "../call.ts";
 import { ClientType, Code, type Resource, type Settings } from "../generated/definition_pb.ts";
 import {
@@ -68,6 +69,9 @@ function serveCommand(
   const text = bytes.toString("latin1");
   const configure = () => {
     requireMatchingGroup(context, command.value);
+    if (consumer?.group) {
+      requireNamespace(consumer.group.resourceNamespace, broker.groups.get(consumer.group.name));
+    }
     (session() ?? openSession(context, call)).configure(command.value, text, needs);
   };
   const { pubSub } = command.value;

@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { type KnownName, KnownNames } from "../../../protocol/known_names.ts";
 import { isUserTopic } from "../../../protocol/topic_rules.ts";
-import type { JsonHeaderScan } from "../../../remoting/json_header_scan.ts";
+import { type JsonHeaderScan, LongField } from "../../../remoting/json_header_scan.ts";
 import type { EncodedMessage } from "../../../store/types.ts";
 import type { SendTarget } from "../send_target.ts";
 
@@ -40,6 +40,7 @@ export class FastHeader {
 
   /** Fills in `message`. False if a field differs from what stock clients write for a plain message. */
   read(header: JsonHeaderScan, message: EncodedMessage): boolean {
+    if (header.has(LongField.NAMESPACE)) return false;
     const queueId = header.natural(SendField.QUEUE_ID);
     const sysFlag = header.natural(SendField.SYS_FLAG);
     const born = header.natural(SendField.BORN);
