@@ -150,7 +150,16 @@ async function serve(parts: OpenedParts, options: BrokerOptions) {
   replicaSet.start();
   acting?.start();
   onStop(() => acting?.stop());
-  const services = [delay, timers, transactions, pop, parts.leftovers, parts.jmsCommits, parts.mirrors];
+  const services = [
+    delay,
+    timers,
+    transactions,
+    pop,
+    parts.leftovers,
+    parts.jmsCommits,
+    parts.movedMessages,
+    parts.mirrors,
+  ];
   if (!parts.isSlave) services.forEach((one) => one.start());
   const address = parts.address();
   logger.info("broker {name} serves at {address}", { name, address });

@@ -25,6 +25,7 @@ import { JmsCommits } from "./jms/commits.ts";
 import { LiteTopics } from "./lite/lite_topics.ts";
 import type { MemberBrokerOptions } from "./replication/controlled/start.ts";
 import { Mirrors } from "./mirror/mirrors.ts";
+import { MovedMessages } from "./moved_messages.ts";
 import { openOffsets } from "./offsets/open.ts";
 import { keepQueuesReadable } from "./offsets/read_queues.ts";
 import { openPop } from "./pop/open.ts";
@@ -244,6 +245,16 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     hold,
   );
   keepQueuesReadable(context, { store, topics, offsets });
+  const movedMessages = new MovedMessages({
+    clock,
+    storeHost,
+    delegatingClient: context.delegatingClient,
+    store,
+    topics,
+    offsets,
+    routes,
+  });
+  onStop(() => movedMessages.stop());
   const dedup = openDedup(context, { store, topics, deletedTopics }, options.recentMessages);
   const fastStore = dedup.screen(fastIntakeOf({ store, durability, putTimes, clock, requireMembers }));
   const diagnostics = openDiagnostics({
@@ -340,6 +351,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     rules,
     coldReads,
     staticTopics,
+    movedMessages,
     dedup,
     diagnostics,
     health,

@@ -120,7 +120,7 @@ const ORDER: Record<string, readonly string[]> = {
   broker: [
     "broker.ts",
     "open_parts.ts",
-    "replication/controlled",
+    "replication/controlled moved_messages.ts",
     "handler_table.ts servers.ts access.ts replication/acting_master",
     "operations.ts admin_effects.ts",
     "parts.ts",

@@ -4,7 +4,8 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
-import { Property } from "../../protocol/message/properties.ts";
+import { MOVED_TOPIC, RECORD_MARKS } from "../../protocol/message/private_topics.ts";
+import { encodeProperties, Property } from "../../protocol/message/properties.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { type Appended, type AppendKind, type MessageDraft, QueueRefusedError } from "../../store/types.ts";
 import { slotTimeOf, TIMER_TOPIC, timerDraft } from "./timer_request.ts";
@@ -32,19 +33,34 @@ export function toReadQueue(topics: DueTopics, draft: MessageDraft): MessageDraf
 
 /** Static topics reject messages that wait, but a store from Apache may have some. */
 function toLedQueue(led: ReadonlySet<number>, draft: MessageDraft): MessageDraft {
-  const { topic, queueId, propertyMap } = draft;
-  if (led.has(queueId)) return draft;
-  if (led.size > 0) return { ...draft, queueId: [...led][queueId % led.size] };
-  logger.error(
-    "{topic}: the message {id} is due in physical queue {queueId}, whose logical queue has moved; consumers " +
-      "may miss it, so send it again",
-    { topic, queueId, id: propertyMap.get(Property.UNIQ_KEY) },
+  const { queueId } = draft;
+  return led.has(queueId) || led.size === 0 ? draft : { ...draft, queueId: [...led][queueId % led.size] };
+}
+
+/** Has `MovedMessages` send the message on if this broker leads no queue of its static topic. */
+export function unlessMoved(topics: DueTopics, draft: MessageDraft): MessageDraft {
+  return topics.mappings?.leadingQueueIds(draft.topic)?.size === 0 ? toMoved(draft) : draft;
+}
+
+export function toMoved(draft: MessageDraft): MessageDraft {
+  const propertyMap = new Map(draft.propertyMap).set(Property.REAL_TOPIC, draft.topic).set(
+    Property.REAL_QUEUE_ID,
+    String(draft.queueId),
   );
-  return draft;
+  return {
+    ...draft,
+    topic: MOVED_TOPIC,
+    queueId: 0,
+    propertyMap,
+    properties: encodeProperties(propertyMap),
+    preparedTransactionOffset: RECORD_MARKS.get(MOVED_TOPIC)!,
+  };
 }
 
 export interface DueMessagesOptions {
   topics: DueTopics;
+  /** A slave's store forwards every message to another master anyway. */
+  isSlave?: boolean;
   clock: Clock;
   settings: () => Pick<BrokerSettings, "timersEnabled" | "timerPrecisionMs">;
 }
@@ -98,7 +114,7 @@ export class DueMessages {
       return this.#defer(store, draft, failing);
     }
     try {
-      const appended = store.append(draft, kind);
+      const appended = store.append(this.#options.isSlave ? draft : unlessMoved(topics, draft), kind);
       if (failing !== undefined) this.#failing.delete(queue!);
       return appended;
     } catch (error) {

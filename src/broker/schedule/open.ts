@@ -15,7 +15,7 @@ import type { Topics } from "../topics/topics.ts";
 import { CarryMark } from "./carry_mark.ts";
 import { DelayDelivery } from "./delay_delivery.ts";
 import { withDelay } from "./delay_levels.ts";
-import { DueMessages, toReadQueue } from "./due_messages.ts";
+import { DueMessages, toReadQueue, unlessMoved } from "./due_messages.ts";
 import { hasLaterRoll } from "./rolled_copies.ts";
 import { carriedDelay } from "./timer_copy.ts";
 import { slotTimeOf, TIMER_TOPIC } from "./timer_request.ts";
@@ -41,7 +41,7 @@ export function openSchedule(
 ): Schedule {
   const { files, clock, settings, storeHost, onStop } = context;
   const { storeDirectory, delayLevelsMs } = settings();
-  const due = new DueMessages({ topics, clock, settings });
+  const due = new DueMessages({ topics, clock, settings, isSlave: context.isSlave });
   const markOf = (level: number) => new CarryMark({ store, clock, storeHost }, level);
   // Only a retry ends with a deletion, and the search for its prefix saves parsing the others.
   const isDropped = (message: MessageRecord) =>
@@ -90,6 +90,6 @@ export function openSchedule(
     carryForward: (endOffset) => timers.carryForward(endOffset),
   });
   const asStored = (draft: MessageDraft) =>
-    timers.draftFor(withDelay(toReadQueue(topics, draft), delayLevelsMs.length));
+    unlessMoved(topics, timers.draftFor(withDelay(toReadQueue(topics, draft), delayLevelsMs.length)));
   return { delay, timers, asStored };
 }

@@ -14,6 +14,8 @@ export const CLOSED_ABANDONED_TOPIC = "rmq_sys_delivery~abandoned";
 export const LEASED_TOPIC = "rmq_sys_delivery~leased";
 /** How far timed and delayed messages were carried out of old log files. */
 export const CARRY_MARKS_TOPIC = "rmq_sys_delivery~carried";
+/** Due messages on their way to a broker that leads a queue of their static topic. */
+export const MOVED_TOPIC = "rmq_sys_delivery~moved";
 /** How far mirrors have copied to this broker. */
 export const MIRROR_STATE_TOPIC = "rmq_sys_delivery~mirrors";
 /** The delayed and timed messages of mirrored brokers, until a cutover. */
@@ -43,6 +45,7 @@ export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
   [CLOSED_ABANDONED_TOPIC, 0x726d7161],
   [LEASED_TOPIC, 0x726d716c],
   [CARRY_MARKS_TOPIC, 0x726d7163],
+  [MOVED_TOPIC, 0x726d7176],
   [MIRROR_STATE_TOPIC, 0x726d716d],
   [MIRROR_WAITING_TOPIC, 0x726d7177],
 ]);

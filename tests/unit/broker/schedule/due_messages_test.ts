@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
+import { MOVED_TOPIC } from "../../../../src/protocol/message/private_topics.ts";
 import { setImmediate } from "node:timers/promises";
 import { DueMessages } from "../../../../src/broker/schedule/due_messages.ts";
 import { Perm, topicConfig } from "../../../../src/protocol/bodies/topic_config.ts";
@@ -57,7 +58,7 @@ for (const [name, properties] of [["level", { DELAY: "1" }], ["moment", { TIMER_
   });
 }
 
-test("a message that waited while its static queue moved goes to a queue that is led here, or is reported", async () => {
+test("a message that waited while its static queue moved goes to a queue that is led here, or is sent on", async () => {
   const lead = (hostedQueues: Record<string, { bname: string; queueId: number }[]>) =>
     broker.topics.mappings.set("T", topicQueueMappingFromJson({ topic: "T", bname: "a", hostedQueues }));
   setQueues(8);
@@ -66,8 +67,8 @@ test("a message that waited while its static queue moved goes to a queue that is
   lead({ 0: [{ bname: "a", queueId: 2 }] });
   assert.deepEqual(await comeTo(), [[], [], ["a"], [], []]);
   lead({});
-  const lines = await logged(async () => assert.deepEqual(await comeTo(), [[], [], ["a"], [], ["a"]]));
-  assert.match(lines.join(), /LATE .* has moved/);
+  assert.deepEqual(await comeTo(), [[], [], ["a"], [], []]);
+  assert.deepEqual(await broker.bodies(MOVED_TOPIC), ["a"]);
 });
 
 for (const [name, properties] of [["level", { DELAY: "2" }], ["moment", { TIMER_DELAY_SEC: "3" }]] as const) {

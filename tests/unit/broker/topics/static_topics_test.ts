@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A static topic with one logical queue that moves between two real brokers, as mqadmin would move it. */
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import type { Clock } from "../../../../src/base/loop/clock.ts";
+import { systemClock } from "../../../../src/base/loop/system_clock.ts";
 import { adminPeer } from "../../../../src/requests/ask.ts";
 import { consumeStats } from "../../../../src/requests/offsets.ts";
 import type { Fields } from "../../../../src/protocol/header.ts";
@@ -166,6 +170,59 @@ for (const told of [["b"], ["b", "a"]] as const) {
     },
   );
 }
+
+/** Runs the periodic work of static topics a hundred times as often. */
+const HASTY: Clock = { ...systemClock, every: (ms, run) => systemClock.every(ms === 30_000 ? 300 : ms, run) };
+
+for (const epochOfA of [1, 2]) {
+  pairTest(
+    `the new leader finishes an interrupted move by itself, with the old one at epoch ${epochOfA}`,
+    async (pair) => {
+      const { a, b } = pair;
+      await pair.map(a, epochOfA, [ON_A]);
+      await pair.map(b, 2, [ON_A, TO_B]);
+      await pair.send(b, "b0");
+      await b.stop().then(() => b.start({ clock: HASTY }));
+      await eventually(async () => await pair.offset(b, RequestCode.GET_MAX_OFFSET) === 10_001);
+      assert.equal((await pair.send(a, "late")).code, ResponseCode.NOT_LEADER_FOR_QUEUE);
+      assert.deepEqual(await pair.read(b), ["0:a0", "1:a1", "10000:b0"]);
+    },
+  );
+}
+
+pairTest(
+  "a message that is due after the last queue has moved follows it, also past its log file",
+  async (pair) => {
+    const { a, b, set } = pair;
+    // Only an ordinary topic, or Apache, accepts messages that wait.
+    await pair.ask(a, RequestCode.DELETE_TOPIC_IN_BROKER, { topic });
+    await a.admin.createTopic(topic, 2);
+    await set.send(a, topic, { body: "delayed", properties: { DELAY: "18" } });
+    const properties = { TRAN_MSG: "true", PGROUP: "p" };
+    const { fields } = await set.send(a, topic, { body: "committed", properties });
+    await pair.map(a, 1, [ON_A]);
+    await pair.move();
+    await b.stop();
+    await pair.ask(a, RequestCode.END_TRANSACTION, {
+      producerGroup: "p",
+      commitOrRollback: "8",
+      tranStateTableOffset: fields!.queueOffset,
+      commitLogOffset: String(parseInt(fields!.msgId.slice(16), 16)),
+    });
+    const logFile = (index: number) => readdirSync(join(a.store, "commitlog")).sort()[index];
+    const oldest = logFile(0);
+    while (await a.logEnd() < Number(logFile(1) ?? Infinity)) {
+      await set.send(a, "Filler", { body: "x".repeat(30_000) });
+    }
+    const clock = { ...systemClock, nowMs: () => Date.now() + 100 * 3_600_000 };
+    const hours = Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, "0")).join(";");
+    await a.stop().then(() => a.start({ clock }, "cleanResourceInterval=50", `deleteWhen=${hours}`));
+    await eventually(async () => logFile(0) !== oldest);
+    await b.start();
+    await eventually(async () => await pair.offset(b, RequestCode.GET_MAX_OFFSET) === 10_002);
+    assert.deepEqual((await pair.read(b)).map((one) => one.split(":")[1]).sort(), ["committed", "delayed"]);
+  },
+);
 
 pairTest("offsets of the queue and of a group span both brokers", async (pair) => {
   const { a, b } = pair;
