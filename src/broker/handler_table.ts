@@ -41,7 +41,7 @@ import { type BrokerParts, runtimeInfoOf } from "./parts.ts";
 import { popConsumptionHandlers } from "./pop/requests.ts";
 import { coldReadHandlers } from "./pull/cold_read_requests.ts";
 import { fastPulls } from "./pull/fast_pull.ts";
-import { pullHandlers } from "./pull/pull_message.ts";
+import { screenedPullHandlers } from "./forbidden_retries.ts";
 import { PullStarts } from "./pull/pull_starts.ts";
 import { queryMessageHandlers } from "./pull/query_message.ts";
 import { adminTimerHandlers } from "./schedule/admin_timer.ts";
@@ -115,7 +115,7 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
       connectionOf: (id) => clients.connectionOf(id),
       count: ({ user, body }, topic) => countUndelayed(parts.quotas, user, topic, body?.length ?? 0),
     }),
-    ...pullHandlers(operations.pull),
+    ...screenedPullHandlers(parts.diagnostics, operations.pull),
     ...coldReadHandlers(parts.coldReads),
     ...popConsumptionHandlers(parts, operations),
     ...liteHandlers(parts.lite, operations),

@@ -122,7 +122,7 @@ const ORDER: Record<string, readonly string[]> = {
     "open_parts.ts",
     "replication/controlled moved_messages.ts",
     "handler_table.ts servers.ts access.ts replication/acting_master",
-    "operations.ts admin_effects.ts",
+    "operations.ts admin_effects.ts forbidden_retries.ts",
     "parts.ts",
     "health repair",
     "replication/classic metrics",

@@ -6,8 +6,10 @@ import { test } from "node:test";
 import { MAY_CONSUME, onMessage } from "../../../src/access/copies.ts";
 import { RuleSet } from "../../../src/access/users/rules.ts";
 import type { Fields } from "../../../src/protocol/header.ts";
+import { encodeJson } from "../../../src/protocol/java_json.ts";
 import { parseOffsetMessageId } from "../../../src/protocol/message/message_id.ts";
-import { encodeProperties } from "../../../src/protocol/message/properties.ts";
+import { encodeProperties, parseProperties } from "../../../src/protocol/message/properties.ts";
+import { decodeRecords } from "../../../src/protocol/message/records.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { OutgoingRequest } from "../../../src/remoting/command.ts";
 import { bodyBytes, MemoryConnection } from "../../harness/memory_connection.ts";
@@ -106,6 +108,31 @@ test("a denied topic is not readable through its retries and dead letters", () =
         assert.equal(await shows(broker, "eve", read), isShown, JSON.stringify(read.fields));
       }
     }
+  }));
+
+test("a retry that its consumer may not read becomes a dead letter, and holds up no other", () =>
+  withBroker(CLOSED, async (broker) => {
+    await broker.addUser("eve", ...ALL_BUT_B);
+    for (const topic of ["b", "a", "b", "a"]) await store(broker, "%RETRY%g", { RETRY_TOPIC: topic });
+    const member = new MemoryConnection();
+    const body = encodeJson({ clientID: "c", consumerDataSet: [{ groupName: "g" }] });
+    await broker.ask(signed("eve", { code: RequestCode.HEART_BEAT, body }), member);
+    const read = async (user: string, topic: string, queueOffset: string, maxMsgNums: string) => {
+      const { code, fields } = pull("g", topic);
+      const answer = await broker.ask(
+        signed(user, { code, fields: { ...fields, queueOffset, maxMsgNums } }),
+        member,
+      );
+      const origins = decodeRecords([bodyBytes(answer)]).map(({ properties }) =>
+        parseProperties(properties).get("RETRY_TOPIC")
+      );
+      return [answer.code, answer.fields?.nextBeginOffset, ...origins];
+    };
+    assert.equal(await shows(broker, "eve", pull("g", "%RETRY%g")), false, "a tool changes nothing");
+    assert.deepEqual(await read("eve", "%RETRY%g", "0", "1"), [20, "1"]);
+    assert.deepEqual(await read("eve", "%RETRY%g", "1", "9"), [0, "4", "a", "a"]);
+    assert.equal(await shows(broker, "eve", pull("g", "%DLQ%g")), false);
+    assert.deepEqual(await read("root", "%DLQ%g", "0", "9"), [0, "2", "b", "b"]);
   }));
 
 test("a consumer needs no further right for its own retries", () =>
