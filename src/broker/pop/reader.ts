@@ -11,6 +11,7 @@ import { groupOfName } from "../../protocol/broadcast.ts";
 import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { CURSOR_REVIVE_QUEUE, retryFlagOf } from "../../protocol/pop_receipt.ts";
 import { isMediumError } from "../../store/files/files.ts";
+import { RepairPendingError } from "../../store/read/damage_guard.ts";
 import { mayExpire } from "../../store/retention/expired_records.ts";
 import type { GetLimits, GetResult, ReadableQueues } from "../../store/types.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
@@ -292,7 +293,8 @@ export class PopReader {
     const isLogged = this.#unreadable.get(key)?.offset === offset;
     if (!isLogged && this.#unreadable.size >= MAX_UNREADABLE) this.#unreadable.clear();
     this.#unreadable.set(key, { offset, retryAtMs: this.#options.clock.monotonicMs() + UNREADABLE_PAUSE_MS });
-    if (isLogged) return;
+    // The store reports what it is repairing.
+    if (isLogged || error instanceof RepairPendingError) return;
     const [queueId, topic, group] = key.split("@");
     logger.error(
       "{topic}, queue {queueId}: the message at {offset} can't be read, which blocks the queue for {group} " +

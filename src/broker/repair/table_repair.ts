@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * GET_TABLE_FILE, at both ends. A broker whose start finds a table unreadable, or all of them gone, takes the
- * files of another member and starts again. The master's count. Without a master the newest do, and every
- * member must answer, because any may have the latest change.
+ * files of another member and starts again. It prefers the master. Without one it takes the newest
+ * version, and every member must answer, because any may have the latest change.
  */
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -76,7 +76,8 @@ export class TableRepair {
   readonly #members: OtherMembers;
   readonly #repaired: readonly string[];
   readonly #hadNoTables: boolean;
-  readonly #fetched = new Map<string, { address: string; content: Uint8Array }>();
+  /** Without content, the table is empty: the master has never had to write it. */
+  readonly #fetched = new Map<string, { address: string; content?: Uint8Array }>();
   #store: MessageStore | undefined;
 
   /** @param repaired the tables that earlier attempts have fetched, which are not fetched again */
@@ -111,7 +112,8 @@ export class TableRepair {
     const { files, directory } = this.#context;
     for (const [name, { address, content }] of this.#fetched) {
       const path = join(directory, name);
-      files.replace(path, content);
+      if (content !== undefined) files.replace(path, content);
+      else for (const damaged of [`${path}.bak`, path]) files.remove(damaged);
       logger.warn("{path} was damaged or missing; repaired from {address}", { path, address });
     }
     return [...this.#fetched.keys()];
@@ -122,11 +124,12 @@ export class TableRepair {
     const names = wanted.filter((name) => !this.#repaired.includes(name));
     if (names.length === 0) return;
     try {
-      const sources = await this.#sources();
+      const { sources, master } = await this.#sources();
       for (const name of names) {
         const copies = await Promise.all(sources.map(({ address }) => this.#copyAt(address, name)));
         const [newest] = copies.filter((copy) => copy !== undefined).sort((a, b) => b.version - a.version);
         if (newest !== undefined) this.#fetched.set(name, newest);
+        else if (master !== undefined && !this.#hadNoTables) this.#fetched.set(name, { address: master });
       }
     } catch (error) {
       this.#fetched.clear();
@@ -137,11 +140,13 @@ export class TableRepair {
     }
   }
 
-  async #sources(): Promise<Replica[]> {
+  async #sources(): Promise<{ sources: Replica[]; master?: string }> {
     const members = await this.#members.list();
-    if (members.length > 0 && await this.#apiAt(members[0].address).isMaster()) return [members[0]];
+    if (members.length > 0 && await this.#apiAt(members[0].address).isMaster()) {
+      return { sources: [members[0]], master: members[0].address };
+    }
     const haveSameLog = await Promise.all(members.map((member) => this.#hasSameLog(member)));
-    return members.filter((_, index) => haveSameLog[index]);
+    return { sources: members.filter((_, index) => haveSameLog[index]) };
   }
 
   /** The offsets of a slave that has diverged would skip messages here. Only the topics are read before the log. */
