@@ -34,7 +34,7 @@ export interface CutOver extends Released {
   readonly ownGroups: readonly string[];
   /** Groups whose consumers at the source had not finished. */
   readonly busyGroups: readonly string[];
-  /** Transactions that were still open; undefined if the source does not tell. */
+  /** Transactions that were still open or abandoned; undefined if the source does not tell. */
   readonly openTransactionCount: number | undefined;
   /** Whether messages have reached the source after all was copied. */
   readonly hasLateMessages: boolean;
@@ -131,11 +131,12 @@ async function stopSource(copy: SetMirror, waitMs: number) {
     topics.forEach((topic) => stopped.add(topic));
     if (topics.length > 0) startMs = performance.now();
     const extras = await tryJson<TopicExtrasList>(source, RequestCode.GET_TOPIC_EXTRAS, {});
-    const openCount = extras &&
-      sum(extras.topics.filter(({ topic }) => stopped.has(topic)).map((one) => one.undecided));
+    const ofStopped = extras?.topics.filter(({ topic }) => stopped.has(topic));
+    const openCount = ofStopped &&
+      sum(ofStopped.map(({ undecided, abandoned = 0 }) => undecided + abandoned));
     const busyGroups = copy.isCutOver ? [] : await busyGroupsOf(copy, survey);
     // Apache stores what is sent to a read-only topic, so producers stop only when they next fetch its route.
-    const mayStillStore = !placement.knowsMirrors || openCount !== 0;
+    const mayStillStore = !placement.knowsMirrors || (ofStopped?.some((one) => one.undecided > 0) ?? true);
     const neededMs = mayStillStore ? waitMs : busyGroups.length > 0 ? Math.min(waitMs, COMMIT_WAIT_MS) : 0;
     if (topics.length === 0 && performance.now() - startMs >= neededMs) return { openCount, busyGroups };
   }

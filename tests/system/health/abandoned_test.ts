@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Producer } from "../../../src/client/producer.ts";
 import { testUnless } from "../../harness/skips.ts";
 import { eventually, until } from "../../harness/until.ts";
+import { twoSites } from "../../unit/mirror/sites.ts";
 import { etcdMissing } from "../failover/etcd.ts";
 import { fault, problems } from "./catalogue.ts";
 import { LOG_FILE_BYTES, Site, type SiteBroker } from "./site.ts";
@@ -121,6 +122,21 @@ testUnless(etcdMissing)(
       await untilCounts(site, 2, 0);
     }),
 );
+
+test("a cutover counts the abandoned transactions that it leaves behind", async () => {
+  await using sites = await twoSites({ eastPairs: HASTY });
+  const { east, mirrors } = sites;
+  await using producer = new Producer({
+    nameServers: east.nameServers,
+    group: "payers",
+    decide: () => "UNKNOWN",
+  });
+  await producer.sendInTransaction({ topic: "orders", body: "x" }, () => "UNKNOWN");
+  await eventually(async () => (await east.rmq.json("topic", "show", "orders")).abandoned === 1);
+  mirrors.run("orders");
+  await mirrors.caughtUp();
+  assert.equal((await mirrors.json("cutover", ["--yes"])).openTransactionCount, 1);
+});
 
 test("a recreated topic does not inherit abandoned transactions", () =>
   Site.with(async (site) => {
