@@ -1,19 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Decides who is master. Safety rests on two rules: every change of master raises the epoch, and only members of
- * the in-sync set are elected. Heartbeats only decide when, and among whom.
+ * the in-sync set, or eligible ones, are elected. Heartbeats only decide when, and among whom.
  */
 import { rmqCommand } from "../base/text/command_line.ts";
 import { encodeSetState } from "../protocol/bodies/sync_state.ts";
 import { ANY_BROKER, type ElectMasterRequest } from "../protocol/headers/controller.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
 import type { Response } from "../remoting/command.ts";
-import { memberOf, newRecord, type SetRecord, stateOf, withMember } from "./record.ts";
+import {
+  electableOf,
+  eligibleAt,
+  memberOf,
+  newRecord,
+  type SetRecord,
+  stateOf,
+  withMember,
+} from "./record.ts";
 import {
   type BrokerLiveness,
   CONNECTION_ENDED,
   type Decision,
   isAlive,
+  isEligible,
   type KnownView,
   refuse,
   sightingOf,
@@ -40,21 +49,38 @@ export function nextEpoch(view: KnownView, master: number | undefined, reason: s
     master,
     epoch: record.epoch + (isOutdated ? SKIPPED.epochs : 1),
     inSync: [master],
+    eligible: eligibleUnder(view, master),
     setEpoch: record.setEpoch + (isOutdated ? SKIPPED.setEpochs : 1),
     election,
   };
 }
 
-/**
- * The best in-sync member other than the master. Its heartbeat must be fresh: it becomes the only member of the
- * in-sync set, so electing one that is about to time out would leave no candidate.
- */
+/** The other electable members stay so until the new master confirms something. */
+function eligibleUnder(view: KnownView, master: number): SetRecord["eligible"] {
+  const { record } = view;
+  const own = sightingOf(view, master)?.own;
+  if (!own?.keepsEligible || !(record.inSync.includes(master) || isEligible(view, master))) return undefined;
+  const offset = Math.max(own.confirmOffset, record.eligible?.offset ?? 0);
+  return eligibleAt(offset, electableOf(record).filter((id) => id !== master));
+}
+
+/** The best member to replace the master. An in-sync one has later consumer offsets than an eligible one. */
 export function successor(view: KnownView, requester?: number): number | undefined {
-  const { inSync, master } = view.record;
+  const { inSync, eligible } = view.record;
+  return bestOf(view, inSync, requester) ??
+    bestOf(view, eligible?.ids.filter((id) => isEligible(view, id)) ?? [], requester);
+}
+
+/**
+ * A candidate's heartbeat must be fresh: it becomes the only member of the in-sync set, so electing one that is
+ * about to time out could leave no candidate.
+ */
+function bestOf(view: KnownView, ids: readonly number[], requester: number | undefined): number | undefined {
+  const { master } = view.record;
   // If slaves were silent together with the master, the cause may be common, and the master may be back next.
   const losses = sightingOf(view, master)?.losses ?? [];
   const mayBePaused = losses.length > 0 && !losses.includes(CONNECTION_ENDED);
-  const candidates = inSync.flatMap((id) => {
+  const candidates = ids.flatMap((id) => {
     const sighting = sightingOf(view, id);
     const isFit = id !== master && sighting?.own?.isFresh && (isAlive(sighting) || id === requester);
     return isFit && (sighting.own!.isSteady || !mayBePaused) ? [{ id, ...sighting.own! }] : [];
@@ -94,7 +120,7 @@ export function review(view: View): SetRecord | undefined {
 
 /**
  * Rebuilds a record that is behind the brokers. Only the running master is known to have every message, so it is
- * confirmed in a new epoch; without one, an operator must choose. Runs before every other decision.
+ * confirmed in a new epoch; without one, all members must report. Runs before every other decision.
  */
 export function repair(view: View): SetRecord | undefined {
   const { claims, record: stored } = view;
@@ -110,7 +136,32 @@ export function repair(view: View): SetRecord | undefined {
   if (view.isWarm && sightingOf(known, master?.id)?.own && claims.master!.epoch >= record.epoch) {
     return nextEpoch(known, master!.id, "the record was outdated; the running master stays");
   }
+  const latest = view.isWarm ? latestOfAll(known) : undefined;
+  if (latest !== undefined) {
+    return nextEpoch(
+      known,
+      latest,
+      "the record was outdated; all members have reported, and this one has the latest log",
+    );
+  }
   return record === stored ? undefined : record;
+}
+
+/**
+ * The member with the latest log, once every member that any of them knows of has reported as a slave. A master
+ * saves a member's id before it makes that member electable, so no later master can be missing.
+ */
+function latestOfAll(view: KnownView): number | undefined {
+  const reports = view.record.members.flatMap(({ id }) => {
+    const own = sightingOf(view, id)?.own;
+    return own === undefined ? [] : [{ id, ...own }];
+  });
+  const hasReported = (wanted: string) => reports.some(({ id, isFresh }) => isFresh && id === Number(wanted));
+  if (!reports.every(({ memberIds }) => memberIds?.split(";").every(hasReported))) return undefined;
+  // Among equal logs, the last master has the latest tables.
+  return reports.sort((a, b) =>
+    b.epoch - a.epoch || b.maxOffset - a.maxOffset || (b.lastMasterEpoch ?? 0) - (a.lastMasterEpoch ?? 0)
+  )[0]?.id;
 }
 
 export function outdated(
@@ -123,6 +174,7 @@ export function outdated(
     master: undefined,
     epoch: Math.max(record.epoch, epoch),
     inSync: [],
+    eligible: undefined,
     setEpoch: Math.max(record.setEpoch, setEpoch),
   };
 }
@@ -174,6 +226,7 @@ function designate(view: KnownView, id: number, isUnclean: boolean): Decision {
   if (id === record.master) return stays(view);
   if (sightingOf(view, id)!.own?.isFresh === false) return failed("does not answer");
   if (record.inSync.includes(id) || record.phase === "new") return elected(view, id, ORDERED);
+  if (sightingOf(view, id)!.own !== undefined && isEligible(view, id)) return elected(view, id, ORDERED);
   if (!isUnclean) return failed("is not in the in-sync set, so it may lack acknowledged messages");
   const living = record.inSync.find((other) => isAlive(sightingOf(view, other)));
   if (living !== undefined) return failed(`is not in the in-sync set, whose member ${living} is alive`);
@@ -184,12 +237,15 @@ function designate(view: KnownView, id: number, isUnclean: boolean): Decision {
 export function whyNoMaster(view: KnownView): string {
   const { record, brokerName } = view;
   if (record.phase === "new") return `${brokerName} waits for its first broker`;
-  if (record.inSync.length === 0) {
+  const eligible = electableOf(record).filter((id) => isEligible(view, id));
+  if (record.inSync.length + eligible.length === 0) {
     return `no member of ${brokerName} is known to have every message; ` +
+      (record.phase === "outdated" ? "start all its members, or " : "") +
       `start its last master and run: ${rmqCommand`broker elect ${brokerName} ID --unclean`}`;
   }
   return successor(view) === undefined
-    ? `${brokerName} waits for a member of its in-sync set: ${record.inSync.join(", ")}`
+    ? `${brokerName} waits for a member of its in-sync set: ${record.inSync.join(", ") || "none"}` +
+      (eligible.length > 0 ? `, or an eligible one: ${eligible.join(", ")}` : "")
     : `the controller has just started or reconnected, and waits for the master of ${brokerName}`;
 }
 

@@ -40,6 +40,7 @@ export interface GroupStatus {
 
 const ECHO_TIMEOUT_MS = 2500;
 const MAX_NAME_BYTES = 127;
+const MAX_ID_LIST_BYTES = 4096;
 /** Leaves room for raising an epoch within 32 bits. */
 const MAX_NUMBER = 2_000_000_000;
 
@@ -74,6 +75,7 @@ export function controllerHandlers(
     const { brokerName, clusterName, brokerAddr, brokerId, epoch, syncStateSetEpoch } = heartbeat;
     checkNames({ brokerName, clusterName, brokerAddr });
     checkRange(1, { brokerId });
+    if (heartbeat.memberIds !== undefined) checkNames({ memberIds: heartbeat.memberIds }, MAX_ID_LIST_BYTES);
     checkRange(-1, { epoch, syncStateSetEpoch: syncStateSetEpoch ?? 0 });
     checkRange(1, { heartbeatTimeoutMills: heartbeat.heartbeatTimeoutMills });
     heartbeats.hear(

@@ -133,11 +133,10 @@ export class Heartbeats {
   last(identity: Identity): LastHeartbeat | undefined {
     const broker = this.#brokers.get(keyOf(identity));
     if (broker === undefined || broker.loss !== undefined) return undefined;
-    const { epoch, maxOffset, electionPriority: priority, heartbeatTimeoutMills } = broker.heartbeat;
+    const { electionPriority: priority, heartbeatTimeoutMills } = broker.heartbeat;
     const isRecent = (timeMs: number) => this.awakeMs - timeMs < heartbeatTimeoutMills / 2;
     return {
-      epoch,
-      maxOffset,
+      ...broker.heartbeat,
       priority,
       fitness: broker.heartbeat.fitness ?? Fitness.FIT,
       waitsForWholeSet: broker.heartbeat.allAckInSyncStateSet ?? false,

@@ -5,8 +5,16 @@ import { encodeSetState, encodeSyncStateSet, type SyncStateSet } from "../protoc
 import * as headers from "../protocol/headers/controller.ts";
 import { ResponseCode as Code } from "../protocol/response_code.ts";
 import { MAX_MEMBERS, nextEpoch, outdated, successor, whyNoMaster } from "./elections.ts";
-import { memberOf, newRecord, type SetRecord, stateOf, withMember } from "./record.ts";
-import { type Decision, isAlive, type KnownView, refuse, sightingOf, type View } from "./view.ts";
+import {
+  electableOf,
+  eligibleAt,
+  memberOf,
+  newRecord,
+  type SetRecord,
+  stateOf,
+  withMember,
+} from "./record.ts";
+import { type Decision, isAlive, isEligible, type KnownView, refuse, sightingOf, type View } from "./view.ts";
 
 export function nextBrokerId(view: View, set: headers.BrokerSetName): Decision {
   const nextBrokerId = view.record?.nextId ?? 1;
@@ -81,8 +89,8 @@ export function replicaInfo(view: View): Decision {
 
 export function alterSyncStateSet(
   view: View,
-  { masterBrokerId, masterEpoch, fence }: headers.AlterSyncStateSetRequest,
-  { syncStateSet: wanted, syncStateSetEpoch }: SyncStateSet,
+  { masterBrokerId, masterEpoch, fence, confirmedOffset = 0 }: headers.AlterSyncStateSetRequest,
+  { syncStateSet: wanted, syncStateSetEpoch, eligible = [] }: SyncStateSet,
 ): Decision {
   const { record, brokerName } = view;
   if (!hasMembers(record)) return unknown(Code.CONTROLLER_ALTER_SYNC_STATE_SET_FAILED, brokerName);
@@ -117,7 +125,13 @@ export function alterSyncStateSet(
   if (!wanted.includes(masterBrokerId)) {
     return refuse(Code.CONTROLLER_ALTER_SYNC_STATE_SET_FAILED, "the in-sync set must contain the master");
   }
-  const next = { ...record, inSync: [...wanted], setEpoch: syncStateSetEpoch + 1 };
+  const departed = electableOf(record).filter((id) => eligible.includes(id) && !wanted.includes(id));
+  const next = {
+    ...record,
+    inSync: [...wanted],
+    eligible: eligibleAt(confirmedOffset, departed),
+    setEpoch: syncStateSetEpoch + 1,
+  };
   const fields = headers.alterSyncStateSetResponse.encode({ newSyncStateSetEpoch: next.setEpoch });
   return { next, response: { code: Code.SUCCESS, fields, body: encodeSyncStateSet(stateOf(next)) } };
 }
@@ -148,6 +162,8 @@ export function forget(view: View, request: headers.CleanBrokerDataRequest): Dec
     members,
     forgotten: [...record.forgotten, ...ids].slice(-MAX_FORGOTTEN),
     inSync,
+    eligible: record.eligible &&
+      eligibleAt(record.eligible.offset, record.eligible.ids.filter((id) => !ids.includes(id))),
     setEpoch: record.setEpoch + (inSync.length < record.inSync.length ? 1 : 0),
   };
   return { next, response: { code: Code.SUCCESS } };
@@ -169,6 +185,8 @@ export function describe(view: KnownView): ReplicasInfo {
         brokerAddress: address,
         alive: isAlive(sighting),
         inSync: record.inSync.includes(id),
+        ...isEligible(view, id) && { isEligible: true as const },
+        ...sighting?.own?.lacksMaster && { lacksMaster: true as const },
         heardBy: sighting?.heardBy ?? [],
         log: sighting?.own && { epoch: sighting.own.epoch, maxOffset: sighting.own.maxOffset },
       };

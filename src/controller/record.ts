@@ -21,6 +21,11 @@ const schema = v.object({
   epoch: whole,
   /** The members that have every acknowledged message, sorted. */
   inSync: v.array(whole),
+  /**
+   * Former members of the in-sync set, since whose departure nothing was confirmed (Kafka's KIP-966). Their logs
+   * reach at least `offset`. A controller of 0.3.0 drops the field when it writes, which is always safe.
+   */
+  eligible: v.optional(v.object({ ids: v.array(whole), offset: whole })),
   setEpoch: whole,
   election: v.optional(v.object({ timeMs: v.number(), reason: v.string(), controller: v.string() })),
 });
@@ -67,6 +72,16 @@ export function withMember(record: SetRecord, member: MemberRecord): SetRecord {
   return { ...record, members, nextId: Math.max(record.nextId, member.id + 1) };
 }
 
+/** The members that had all that is confirmed when they were last heard. */
+export function electableOf({ inSync, eligible }: SetRecord): number[] {
+  return [...inSync, ...eligible?.ids ?? []].sort((a, b) => a - b);
+}
+
+/** The value of `eligible`. */
+export function eligibleAt(offset: number, ids: readonly number[]): SetRecord["eligible"] {
+  return ids.length === 0 ? undefined : { ids: [...ids], offset: Math.max(0, offset) };
+}
+
 export function stateOf(record: SetRecord): SetState {
   const master = memberOf(record, record.master);
   return {
@@ -74,5 +89,7 @@ export function stateOf(record: SetRecord): SetState {
     masterEpoch: record.epoch,
     syncStateSet: record.inSync,
     syncStateSetEpoch: record.setEpoch,
+    eligible: record.eligible?.ids ?? [],
+    memberIds: record.members.map(({ id }) => id),
   };
 }

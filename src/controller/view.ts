@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The input and output of decisions, which are pure functions. */
+import type { MemberHeartbeat } from "../protocol/headers/controller.ts";
 import type { Response } from "../remoting/command.ts";
 import { memberOf, type SetRecord } from "./record.ts";
 
@@ -11,7 +12,11 @@ export interface Identity {
   readonly address: string;
 }
 
-export interface LastHeartbeat {
+export interface LastHeartbeat extends
+  Pick<
+    MemberHeartbeat,
+    "confirmOffset" | "keepsEligible" | "isIntact" | "lacksMaster" | "memberIds" | "lastMasterEpoch"
+  > {
   readonly epoch: number;
   readonly maxOffset: number;
   readonly priority: number;
@@ -86,4 +91,12 @@ export function sightingOf(
  */
 export function isAlive(sighting: BrokerLiveness | undefined): boolean {
   return sighting !== undefined && sighting.heardBy.length >= Math.max(1, sighting.losses.length);
+}
+
+/** Whether the record lists the member as eligible, and no heartbeat shows that it may have lost something since. */
+export function isEligible(view: KnownView, id: number): boolean {
+  const { eligible } = view.record;
+  if (!eligible?.ids.includes(id)) return false;
+  const own = sightingOf(view, id)?.own;
+  return own === undefined || (own.isIntact === true && own.maxOffset >= eligible.offset);
 }

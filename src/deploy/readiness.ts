@@ -6,7 +6,7 @@ import { describeError } from "../admin/checks/sentences.ts";
 import type { Cluster } from "../admin/cluster.ts";
 import { forgetBroker } from "../admin/missing_brokers.ts";
 import { printable } from "../base/text/printable.ts";
-import type { Replica, ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
+import { isElectable, type Replica, type ReplicasInfo } from "../protocol/bodies/replicas_info.ts";
 import type { Operator } from "./operator.ts";
 import {
   controllersOf,
@@ -159,7 +159,9 @@ export class RunningCluster {
    */
   async electSurvivor(set: BrokerSet, hosts: readonly string[]): Promise<string | undefined> {
     const info = await this.#replicasOf(set);
-    if (livingMaster(info) !== undefined || info.replicas.some(({ alive, inSync }) => alive && inSync)) {
+    if (
+      livingMaster(info) !== undefined || info.replicas.some((member) => member.alive && isElectable(member))
+    ) {
       return;
     }
     const candidates = hosts.flatMap((host) => {

@@ -22,6 +22,11 @@ export function heartbeatRequest(heartbeat: headers.MemberHeartbeat): OutgoingRe
     syncStateSetEpoch: undefined,
     fitness: undefined,
     allAckInSyncStateSet: undefined,
+    keepsEligible: undefined,
+    isIntact: undefined,
+    lacksMaster: undefined,
+    memberIds: undefined,
+    lastMasterEpoch: undefined,
     ...heartbeat,
   });
   return { code: RequestCode.BROKER_HEARTBEAT, fields };
@@ -84,7 +89,11 @@ export class ControllerApi {
     master: headers.AlterSyncStateSetRequest,
     wanted: SyncStateSet,
   ): Promise<SyncStateSet> {
-    const fields = headers.alterSyncStateSetRequest.encode({ fence: undefined, ...master });
+    const fields = headers.alterSyncStateSetRequest.encode({
+      fence: undefined,
+      confirmedOffset: undefined,
+      ...master,
+    });
     const body = encodeSyncStateSet(wanted);
     return decodeSyncStateSet(
       (await this.#call(RequestCode.CONTROLLER_ALTER_SYNC_STATE_SET, fields, body)).body,

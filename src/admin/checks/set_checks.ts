@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Checks controllers and their broker sets, for `rmq doctor` and the console. */
-import type { ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
+import { isElectable, type ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
 import { printable } from "../../base/text/printable.ts";
 import { metadataOf } from "../../requests/controllers.ts";
 import {
@@ -78,7 +78,7 @@ export function controlledSetChecks(
     "-";
   const master = livingMaster(set);
   if (master === undefined) {
-    return [clusterFinding("setWaits", { broker, members: names(replicas.filter(({ inSync }) => inSync)) })];
+    return [clusterFinding("setWaits", { broker, members: names(replicas.filter(isElectable)) })];
   }
   const absent = replicas.filter((replica) => absenceOf(set, replica) !== undefined);
   const checks = replicas.flatMap(({ alive, heardBy, brokerAddress }): ClusterFinding[] => {

@@ -8,6 +8,10 @@ export interface Replica {
   readonly brokerAddress: string;
   readonly alive: boolean;
   readonly inSync: boolean;
+  /** It is not in sync, but can be elected. Only from rmq. */
+  readonly isEligible?: true | undefined;
+  /** See the heartbeat's field. Only from rmq. */
+  readonly lacksMaster?: true | undefined;
   /** The controllers that receive its heartbeats. Only from rmq. */
   readonly heardBy?: readonly string[] | undefined;
   /** From its last heartbeat. Only from rmq. */
@@ -31,6 +35,11 @@ export interface ReplicasInfo {
   readonly clusterName?: string | undefined;
   /** The change that began `masterEpoch`. Only from rmq. */
   readonly election?: Election | undefined;
+}
+
+/** Whether electing the member loses nothing. */
+export function isElectable({ inSync, isEligible }: Replica): boolean {
+  return inSync || isEligible === true;
 }
 
 export function encodeReplicasInfo(sets: ReadonlyMap<string, ReplicasInfo>): Uint8Array {
@@ -69,12 +78,14 @@ function setFromJson(json: Json): ReplicasInfo {
 }
 
 function replicaFromJson(json: Json, inSync: boolean): Replica {
-  const { brokerId, brokerAddress, alive, heardBy, log } = asObject(json);
+  const { brokerId, brokerAddress, alive, heardBy, log, isEligible, lacksMaster } = asObject(json);
   return {
     brokerId: asInteger(brokerId, 0),
     brokerAddress: asText(brokerAddress, ""),
     alive: asBoolean(alive, false),
     inSync,
+    ...isEligible === true && { isEligible },
+    ...lacksMaster === true && { lacksMaster },
     heardBy: heardBy === undefined ? undefined : asTextList(heardBy),
     log: isObject(log)
       ? { epoch: asInteger(log.epoch, -1), maxOffset: asInteger(log.maxOffset, -1) }

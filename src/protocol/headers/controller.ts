@@ -12,8 +12,13 @@ export const alterSyncStateSetRequest = header({
   masterEpoch: int,
   /** An rmq extension: accept an equal set, whose new epoch fences earlier requests that are still in flight. */
   fence: optional(bool),
+  /** An rmq extension: the eligible members have the log at least up to here. */
+  confirmedOffset: optional(long),
 });
-export type AlterSyncStateSetRequest = Extended<HeaderOf<typeof alterSyncStateSetRequest>, "fence">;
+export type AlterSyncStateSetRequest = Extended<
+  HeaderOf<typeof alterSyncStateSetRequest>,
+  "fence" | "confirmedOffset"
+>;
 export const alterSyncStateSetResponse = header({ newSyncStateSetEpoch: int });
 
 /** In `electMasterRequest`: the controller chooses. */
@@ -115,6 +120,16 @@ export const memberHeartbeat = header({
   fitness: optional(int),
   /** An rmq extension: the member's key of that name. */
   allAckInSyncStateSet: optional(bool),
+  /** This and the following are rmq extensions. As master, the member confirms nothing that an eligible one lacks. */
+  keepsEligible: optional(bool),
+  /** It has lost nothing since it was last in sync. */
+  isIntact: optional(bool),
+  /** It is a slave that can write, and does not hear a master. */
+  lacksMaster: optional(bool),
+  /** From a slave: the ids of all members that it knows of, separated by `;`. */
+  memberIds: optional(text),
+  /** The last epoch in which it was master. */
+  lastMasterEpoch: optional(int),
 });
 
 /** How well a member's disk suits a master. Lower is better. */
@@ -126,5 +141,12 @@ export const Fitness = {
 } as const;
 export type MemberHeartbeat = Extended<
   HeaderOf<typeof memberHeartbeat>,
-  "syncStateSetEpoch" | "fitness" | "allAckInSyncStateSet"
+  | "syncStateSetEpoch"
+  | "fitness"
+  | "allAckInSyncStateSet"
+  | "keepsEligible"
+  | "isIntact"
+  | "lacksMaster"
+  | "memberIds"
+  | "lastMasterEpoch"
 >;

@@ -156,7 +156,14 @@ export const OwnFiles = {
   member: {
     name: "member.json",
     isLocal: true,
-    schema: v.object({ bootId: optionalText, mayLackEnd: flag, masterEpoch: orZero, lacksUntilMs: orZero }),
+    schema: v.object({
+      bootId: optionalText,
+      mayLackEnd: flag,
+      masterEpoch: orZero,
+      lacksUntilMs: orZero,
+      isIntact: flag,
+      memberIds: listOf(integer),
+    }),
   },
   /** The keys that were set at run time for a whole controlled set. */
   setSettings: { name: "set_settings.json" },

@@ -16,6 +16,8 @@ test("the first broker to ask is the first master, and stays it", async () => {
     syncStateSet: [2],
     syncStateSetEpoch: 1,
     isNew: true,
+    eligible: [],
+    memberIds: [1, 2],
   });
   assert.deepEqual([(await one.elect()).isNew, (await one.elect()).master?.id], [false, 2]);
 });
@@ -329,4 +331,20 @@ test("an operator moves the master to a living member of the in-sync set", async
   assert.equal((await group.brokers[0].elect({ designateElect: true })).isNew, false);
   await group.brokers[2].elect({ designateElect: true });
   assert.deepEqual([group.state, group.record.election?.reason], [[3, 2, [3]], "ordered"]);
+});
+
+test("an eligible member is elected only while its log reaches what was confirmed", async () => {
+  const group = await Group.running();
+  const [master, second] = group.brokers;
+  await group.api().alterSyncStateSet(
+    { brokerName: "a", masterBrokerId: 1, masterEpoch: 1, confirmedOffset: 100 },
+    { syncStateSet: [1], syncStateSetEpoch: group.record.setEpoch, eligible: [2] },
+  );
+  second.says = { isIntact: true, maxOffset: 99 };
+  master.kill();
+  await group.pass(5000);
+  assert.deepEqual(group.state, [1, 1, [1]]);
+  second.says = { isIntact: true, maxOffset: 100 };
+  await group.pass(2000);
+  assert.deepEqual(group.state, [2, 2, [2]]);
 });

@@ -46,7 +46,11 @@ test("only the master changes the in-sync set, and only from its present epochs"
       code,
     });
   }
-  assert.deepEqual(await group.alter(1, 2, 3), { syncStateSet: [1, 2, 3], syncStateSetEpoch: 4 });
+  assert.deepEqual(await group.alter(1, 2, 3), {
+    syncStateSet: [1, 2, 3],
+    syncStateSetEpoch: 4,
+    eligible: [],
+  });
   group.brokers[1].kill();
   await group.pass(0);
   await group.alter(1, 2);

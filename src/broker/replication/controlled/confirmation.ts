@@ -59,6 +59,7 @@ export class Confirmation implements Replicas {
   readonly #listeners: (() => void)[] = [];
   readonly #lossListeners: ((error: StoreRefusedError) => void)[] = [];
   #memberCount = 1;
+  #eligibleCount = 0;
   #isOver = false;
 
   /** @param reports how far each electable slave has the log */
@@ -87,16 +88,21 @@ export class Confirmation implements Replicas {
     return this.#memberCount >= this.#settings.minInSyncReplicas;
   }
 
+  /** Whether all that is confirmed has enough copies. If an eligible member makes up the number, writes wait. */
+  get #hasEnoughCopies(): boolean {
+    return this.#memberCount + this.#eligibleCount >= this.#settings.minInSyncReplicas && !this.#isOver;
+  }
+
   /** The whole set counts as one slave. A message is not acknowledged if the set has shrunk below its minimum. */
   ackedBy(count: number): number {
-    if (!this.hasEnough || this.#isOver) return -1;
+    if (!this.#hasEnoughCopies) return -1;
     return this.#settings.waitsForWholeSet
       ? this.log.value
       : this.#reports().toSorted((a, b) => b - a)[count - 1] ?? -1;
   }
 
   inSyncCount(): number {
-    if (!this.hasEnough || this.#isOver) return 0;
+    if (!this.#hasEnoughCopies) return 0;
     return this.#settings.waitsForWholeSet ? 1 : this.#memberCount - 1;
   }
 
@@ -109,7 +115,8 @@ export class Confirmation implements Replicas {
   }
 
   /** Answers the sends that the current state allows. */
-  notify(memberCount: number): void {
+  notify(memberCount: number, eligibleCount = 0): void {
+    this.#eligibleCount = eligibleCount;
     this.#memberCount = memberCount;
     for (const listener of this.#listeners) listener();
   }

@@ -20,6 +20,8 @@ import type { InSyncPeers, Peer, Peers } from "./disk_watch.ts";
 import type { PeerClient } from "./log_follower.ts";
 import { type HeartbeatClient, Heartbeats } from "./heartbeats.ts";
 import { Identity } from "./identity.ts";
+import { keepsEligible } from "./in_sync_set.ts";
+import type { Successors } from "./isolation_watch.ts";
 import type { MemberContext } from "./member_role.ts";
 
 /** Short, because the controller may have failed together with the master. */
@@ -35,10 +37,18 @@ export interface LinkOptions extends MemberContext {
 /** What a heartbeat says about the log, the disk and the set. */
 export type LogFacts = Pick<
   MemberHeartbeat,
-  "epoch" | "maxOffset" | "confirmOffset" | "syncStateSetEpoch" | "fitness"
+  | "epoch"
+  | "maxOffset"
+  | "confirmOffset"
+  | "syncStateSetEpoch"
+  | "fitness"
+  | "isIntact"
+  | "lacksMaster"
+  | "memberIds"
+  | "lastMasterEpoch"
 >;
 
-export class ControllerLink implements OtherMembers, Peers {
+export class ControllerLink implements OtherMembers, Peers, Successors {
   /** The broker's `host:port`; set before the first request. */
   address = "";
   readonly heartbeats: Heartbeats;
@@ -73,6 +83,7 @@ export class ControllerLink implements OtherMembers, Peers {
         brokerName,
         electionPriority,
         allAckInSyncStateSet: settings.waitsForWholeSet,
+        keepsEligible: keepsEligible(settings) || undefined,
         ...logFacts(),
         brokerAddr: this.address,
         brokerId: this.id,
@@ -134,15 +145,36 @@ export class ControllerLink implements OtherMembers, Peers {
     return answer;
   }
 
+  /** For a master that has yet to open. @returns `elected` without eligible members */
+  async endEligibility(elected: SetState): Promise<SetState> {
+    const { masterEpoch, syncStateSet, syncStateSetEpoch } = elected;
+    const request = {
+      brokerName: this.#options.settings.brokerName,
+      masterBrokerId: this.id!,
+      masterEpoch,
+      fence: true,
+    };
+    try {
+      const stated = await this.changing.alterSyncStateSet(request, { syncStateSet, syncStateSetEpoch });
+      return { ...elected, eligible: undefined, ...stated };
+    } catch (error) {
+      // Apache's controller refuses an unchanged set, and keeps no member eligible.
+      const isApache = elected.eligible === undefined && error instanceof ResponseError &&
+        error.code === ResponseCode.CONTROLLER_ALTER_SYNC_STATE_SET_FAILED;
+      if (isApache) return elected;
+      throw error;
+    }
+  }
+
   async logEnds(): Promise<ReadonlyMap<number, LogEnd | undefined>> {
-    const ends = (await this.#otherMembers()).map(async (member) =>
+    const ends = (await this.otherMembers()).map(async (member) =>
       [member.brokerId, await this.#logEndAt(member.brokerAddress).catch(() => undefined)] as const
     );
     return new Map(await Promise.all(ends));
   }
 
   async inSyncPeers(): Promise<InSyncPeers> {
-    const members = (await this.#otherMembers()).filter(({ inSync, alive }) => inSync && alive);
+    const members = (await this.otherMembers()).filter(({ inSync, alive }) => inSync && alive);
     const peers = members.map(({ brokerId: id, brokerAddress }) =>
       this.#diskAt(brokerAddress).then((disk) => [{ id, ...disk }], () => [])
     );
@@ -171,7 +203,7 @@ export class ControllerLink implements OtherMembers, Peers {
     });
   }
 
-  async #otherMembers(): Promise<Replica[]> {
+  async otherMembers(): Promise<Replica[]> {
     const { brokerName } = this.#options.settings;
     const set = (await this.#reading.replicas([brokerName])).get(brokerName);
     if (set === undefined) throw new Error(`the controller knows no members of ${brokerName}`);

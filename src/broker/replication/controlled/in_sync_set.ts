@@ -7,6 +7,10 @@
  * master first waits for it on trial, and names it to the controller once it has everything confirmed.
  * A copy of the tables can take longer than a trial may hold up sends. Then only the tables go on waiting, as they
  * would for a member: a slave could never catch up with tables that change during each of its copies.
+ *
+ * A set below `minInSyncReplicas` accepts no sends, so the slaves that have just left it stay *eligible*. Acks,
+ * due timers and changes of tables still arrive. Before the master confirms one, the controller must agree that no
+ * member is eligible any more.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock, Timer } from "../../../base/loop/clock.ts";
@@ -35,6 +39,11 @@ export type InSyncSettings =
   & ConfirmationSettings
   & Pick<BrokerSettings, "flushMode" | "haMaxGapBytes" | "haMaxBehindMs">;
 
+/** Whether a master with these settings keeps members eligible. */
+export function keepsEligible({ waitsForWholeSet, minInSyncReplicas }: ConfirmationSettings): boolean {
+  return waitsForWholeSet && minInSyncReplicas > 1;
+}
+
 export interface InSyncSetOptions {
   clock: Clock;
   store: Pick<
@@ -47,9 +56,11 @@ export interface InSyncSetOptions {
   epochs: readonly Epoch[];
   elected: SyncStateSet;
   /** With `fence`, an unchanged set asks for a new set epoch. */
-  alter: (wanted: SyncStateSet, fence: boolean) => Promise<SyncStateSet>;
+  alter: (wanted: SyncStateSet, fence: boolean, confirmedOffset: number) => Promise<SyncStateSet>;
   /** Whether the controller answered lately. An addition without an answer could hold up all sends. */
   mayAdd: () => boolean;
+  /** See `IsolationWatch.review`. */
+  awaitsHandover: (isIsolated: boolean) => boolean;
 }
 
 interface Trial {
@@ -109,7 +120,7 @@ export class InSyncSet {
     );
     store.confirm(store.writtenOffset);
     store.onWatermark(() => this.#advance());
-    this.#advance();
+    this.#advance(true);
     this.#timer = clock.every(TICK_MS, this.#tick);
   }
 
@@ -125,8 +136,12 @@ export class InSyncSet {
 
   /** The last monotonic time at which every member that could be elected still followed this master. */
   get followedMs(): number {
-    if (this.confirmation.isOver) return -Infinity;
+    if (this.confirmation.isOver || this.hasEligible) return -Infinity;
     return Math.min(this.#options.clock.monotonicMs(), ...this.#slaves.map((id) => this.#watch(id).heardMs));
+  }
+
+  get hasEligible(): boolean {
+    return this.known.eligible.length > 0;
   }
 
   get tableVersion(): number {
@@ -148,6 +163,11 @@ export class InSyncSet {
 
   /** Takes what the controller states for this epoch. */
   learn(stated: SyncStateSet): void {
+    // A controller of 0.3.0 hides the eligible members that a later one has stored.
+    this.#learn({ ...stated, eligible: stated.eligible ?? this.#eligibleBeside(stated.syncStateSet) });
+  }
+
+  #learn(stated: SyncStateSet): void {
     if (!this.known.learn(stated)) return;
     const facts = { epoch: this.#options.epoch, members: stated.syncStateSet.join(", ") };
     logger.info("epoch {epoch}: the in-sync set is {members}", facts);
@@ -176,6 +196,23 @@ export class InSyncSet {
 
   get #slaves(): number[] {
     return this.known.electable.filter((id) => id !== this.#options.ownId);
+  }
+
+  get #hasUnconfirmed(): boolean {
+    const { log, tables } = this.confirmation;
+    return log.value < this.#options.store.writtenOffset || tables.value < this.#tableVersion;
+  }
+
+  /** The members that stay eligible if the set becomes `wanted`. */
+  #eligibleBeside(wanted: readonly number[]): number[] {
+    const { settings, elected } = this.#options;
+    const isKept = keepsEligible(settings) && elected.eligible !== undefined &&
+      wanted.length < settings.minInSyncReplicas;
+    return isKept ? [...this.known.members, ...this.known.eligible].filter((id) => !wanted.includes(id)) : [];
+  }
+
+  #isAlive(id: number): boolean {
+    return this.stream.followers.has(id) && !this.#watch(id).isStuck;
   }
 
   #reportOf(id: number): number {
@@ -219,19 +256,20 @@ export class InSyncSet {
     const { store, settings, ownId } = this.#options;
     const { log, tables, isOver } = this.confirmation;
     if (isOver) return;
-    const { electable } = this.known;
+    const { electable, eligible } = this.known;
     let offset = this.#trial?.holdsLog ? this.#reportOf(this.#trial.id) : store.writtenOffset;
     for (const id of electable) if (id !== ownId) offset = Math.min(offset, this.#reportOf(id));
-    if (tables.value < this.#tableVersion) {
+    const isHeld = this.hasEligible;
+    if (!isHeld && tables.value < this.#tableVersion) {
       const waited = this.#trial === undefined ? this.#slaves : [...this.#slaves, this.#trial.id];
       tables.raise(Math.min(this.#tableVersion, ...waited.map((id) => this.#watch(id).tableVersion)));
     }
-    const hasGrown = offset > log.value;
+    const hasGrown = !isHeld && offset > log.value;
     if (hasGrown) {
       log.raise(offset);
       store.confirm(offset);
     }
-    if (hasGrown || mustNotify) this.confirmation.notify(electable.length);
+    if (hasGrown || mustNotify) this.confirmation.notify(electable.length, eligible.length);
     // After a power failure this master could be elected again, without what it has not flushed.
     const safeOffset = settings.flushMode === "SYNC" ? Math.min(log.value, store.flushedOffset) : log.value;
     if (safeOffset > this.#announcedOffset) {
@@ -255,10 +293,16 @@ export class InSyncSet {
   };
 
   #review(): void {
-    const { members, electable } = this.known;
+    const { members, electable, eligible } = this.known;
     const lagging = electable.find((id) => this.#lagOf(id) !== undefined);
-    if (this.#isFrozen) return lagging === undefined ? undefined : this.end("this master is stopping");
+    const isHeldUp = this.hasEligible && this.#hasUnconfirmed;
+    if (this.#isFrozen) {
+      return lagging === undefined && !isHeldUp ? undefined : this.end("this master is stopping");
+    }
     this.#runTrial();
+    const awaitsHandover = this.#options.awaitsHandover(
+      this.hasEligible && ![...this.stream.followers.keys()].some((id) => this.#isAlive(id)),
+    );
     if (this.#isAsking || this.#tickCount < this.#askFromTick) return;
     if (lagging !== undefined) {
       const { ownId } = this.#options;
@@ -267,24 +311,30 @@ export class InSyncSet {
     }
     const joining = electable.find((id) => !members.includes(id)) ?? this.#passedTrial();
     if (joining !== undefined) void this.#ask([...members, joining], `member ${joining} has caught up`);
+    else if (isHeldUp && !awaitsHandover) {
+      void this.#ask(
+        members,
+        `eligibility ends for member ${eligible.join(", ")}: this master has more to confirm`,
+        [],
+      );
+    }
   }
 
   #runTrial(): void {
     const { followers } = this.stream;
     const { electable } = this.known;
     const trial = this.#trial;
-    const isAlive = (id: number) => followers.has(id) && !this.#watch(id).isStuck;
-    if (trial?.holdsLog === false && isAlive(trial.id) && this.#hasTables(trial.id)) {
+    if (trial?.holdsLog === false && this.#isAlive(trial.id) && this.#hasTables(trial.id)) {
       this.#beginTrial(trial.id);
-    } else if (trial !== undefined && (this.#tickCount >= trial.endTick || !isAlive(trial.id))) {
-      this.#trial = isAlive(trial.id) ? this.#tableWaitAfter(trial) : undefined;
+    } else if (trial !== undefined && (this.#tickCount >= trial.endTick || !this.#isAlive(trial.id))) {
+      this.#trial = this.#isAlive(trial.id) ? this.#tableWaitAfter(trial) : undefined;
       if (this.#trial === undefined) this.#nextTrials.set(trial.id, this.#tickCount + TRIAL_TICKS);
       this.#advance();
     }
     const isComplete = followers.size < electable.length;
     if (isComplete || this.#trial !== undefined || this.#isAsking || !this.#options.mayAdd()) return;
     for (const { memberId: id, reportedOffset, isLearner } of followers.values()) {
-      if (isLearner || electable.includes(id) || this.#nextTrials.has(id) || !isAlive(id)) continue;
+      if (isLearner || electable.includes(id) || this.#nextTrials.has(id) || !this.#isAlive(id)) continue;
       if (reportedOffset < this.#owed.offset || this.#watch(id).tableVersion < 0) continue;
       return this.#beginTrial(id);
     }
@@ -321,7 +371,11 @@ export class InSyncSet {
     return this.#lagOf(id) === undefined && this.#hasTables(id) ? id : undefined;
   }
 
-  async #ask(wanted: readonly number[], reason: string): Promise<void> {
+  async #ask(
+    wanted: readonly number[],
+    reason: string,
+    eligible = this.#eligibleBeside(wanted),
+  ): Promise<void> {
     const { members, setEpoch } = this.known;
     const added = wanted.find((id) => !members.includes(id));
     const isFence = added === undefined && wanted.length === members.length;
@@ -336,12 +390,13 @@ export class InSyncSet {
     if (added === this.#trial?.id) this.#trial = undefined;
     try {
       const stated = await this.#options.alter(
-        { syncStateSet: wanted, syncStateSetEpoch: setEpoch },
+        { syncStateSet: wanted, syncStateSetEpoch: setEpoch, ...eligible.length > 0 && { eligible } },
         isFence,
+        this.#announcedOffset,
       );
       if (stated.syncStateSetEpoch <= setEpoch) throw new Error("the controller stated no new set epoch");
       this.#isAsking = false;
-      this.learn(stated);
+      this.#learn(stated);
     } catch (error) {
       this.#isAsking = false;
       if (this.known.setEpoch === setEpoch) this.#onFailure(error, reason, added, isFence);
@@ -368,9 +423,10 @@ export class InSyncSet {
   #fenceIfStalled(): void {
     const { store, settings, epoch } = this.#options;
     const isFarAhead = store.writtenOffset - this.confirmation.log.value >= settings.haMaxGapBytes;
-    const blocking = this.#slaves.find((id) =>
-      this.#lagOf(id) && (isFarAhead || this.#watch(id).stuckMs >= settings.slaveTimeoutMs)
-    );
+    const blocking =
+      this.#slaves.find((id) =>
+        this.#lagOf(id) && (isFarAhead || this.#watch(id).stuckMs >= settings.slaveTimeoutMs)
+      ) ?? (isFarAhead ? this.known.eligible[0] : undefined);
     if (this.#isFrozen || (blocking !== undefined) === this.#isFenced) return;
     this.#isFenced = blocking !== undefined;
     if (blocking === undefined) {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { SyncStateSet } from "../../../protocol/bodies/sync_state.ts";
 
+const NONE: readonly number[] = [];
+
 /**
  * What a master knows of its in-sync set. It waits for every member that the controller may consider electable:
  * those of the last known set, and those of every request that may have taken effect since. A timeout settles
@@ -27,7 +29,12 @@ export class KnownSet {
     return this.#known.syncStateSetEpoch;
   }
 
-  /** Includes the master. */
+  /** Members outside the set that stay electable as long as nothing more is confirmed. */
+  get eligible(): readonly number[] {
+    return this.#known.eligible ?? NONE;
+  }
+
+  /** Includes the master, but not the `eligible` members. */
   get electable(): readonly number[] {
     return this.#electable;
   }

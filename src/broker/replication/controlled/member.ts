@@ -10,6 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
+import { Fitness } from "../../../protocol/headers/controller.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Network } from "../log_shipping/mod.ts";
 import { logEndOf } from "../log_shipping/controlled/epochs.ts";
@@ -17,6 +18,8 @@ import type { MessageStore } from "../../../store/message_store.ts";
 import { Candidacy } from "./candidacy.ts";
 import { ControllerLink, type LinkOptions, type LogFacts } from "./controller_link.ts";
 import { DiskWatch } from "./disk_watch.ts";
+import { keepsEligible } from "./in_sync_set.ts";
+import { IsolationWatch } from "./isolation_watch.ts";
 import { MemberRole } from "./member_role.ts";
 
 const logger = getLogger(["rmq", "member"]);
@@ -56,6 +59,7 @@ export class SetMember {
   readonly #options: MemberOptions;
   readonly #link: ControllerLink;
   readonly #candidacy: Candidacy;
+  readonly #isolation: IsolationWatch;
   readonly #onFirstAttempt: () => void;
   /** The current role; its store is closed while `#broker` is undefined. */
   #role!: MemberRole;
@@ -80,6 +84,7 @@ export class SetMember {
     this.#options = options;
     this.#link = new ControllerLink(options, () => this.#logFacts());
     this.#candidacy = new Candidacy(options.clock, this.#link);
+    this.#isolation = new IsolationWatch(options.clock, this.#link);
     this.disk = new DiskWatch(options.clock, this.#link);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.firstAttempt = promise;
@@ -223,6 +228,7 @@ export class SetMember {
     const id = this.#link.id!;
     const { master, masterEpoch } = state;
     const role = this.#role;
+    role.remember(state);
     const isNamed = master?.id === id;
     const isListed = state.syncStateSet.includes(id) && !role.note.mayLackEnd;
     if (isListed && (isNamed || !role.following?.isFollowing)) this.#listedMs = this.#steppedMs;
@@ -237,10 +243,7 @@ export class SetMember {
     const isElected = isNamed && !role.note.mayLackEnd &&
       masterEpoch > Math.max(role.note.masterEpoch, role.epochs.lastEpoch) &&
       state.syncStateSet.every((member) => member === id);
-    if (isElected) {
-      this.#link.heartbeats.start();
-      return await this.#reopen(state, `this broker, member ${id}, is master in epoch ${masterEpoch}`);
-    }
+    if (isElected) return await this.#becomeMaster(state);
     const obstacle = this.#candidacy.obstacle(role, id, state.syncStateSet);
     this.#beatIf(obstacle === undefined && !isNamed);
     const elected = obstacle === undefined && (isNamed || master === undefined) &&
@@ -255,6 +258,21 @@ export class SetMember {
     const members = state.syncStateSet.join(", ") || "none";
     throw new Error(
       `there is no master; the in-sync members are ${members}${obstacle ? `; ${obstacle}` : ""}`,
+    );
+  }
+
+  /** A master confirms its whole log as it opens, so no member may be eligible that could lack a part of it. */
+  async #becomeMaster(state: SetState): Promise<void> {
+    const { store, following } = this.#role;
+    this.#link.heartbeats.start();
+    following?.follow(undefined);
+    const mustEnd = state.eligible === undefined
+      ? keepsEligible(this.#options.settings)
+      : state.eligible.length > 0 && store.confirmedOffset < store.maxPhysicalOffset;
+    const election = mustEnd ? await this.#link.endEligibility(state) : state;
+    await this.#reopen(
+      election,
+      `this broker, member ${this.#link.id}, is master in epoch ${state.masterEpoch}`,
     );
   }
 
@@ -316,6 +334,9 @@ export class SetMember {
       election,
       api: this.#link.changing,
       reachesController: () => this.#link.isReachable,
+      // No slave can follow a broker that is still opening.
+      awaitsHandover: (isIsolated: boolean) =>
+        this.#isolation.review(election!.masterEpoch, isIsolated && this.#broker !== undefined),
       onElectable: () => this.#link.heartbeats.start(),
       onFollowingChange: () => this.#tickSoon(),
       onExpired: () => {
@@ -339,12 +360,17 @@ export class SetMember {
   }
 
   #logFacts(): LogFacts {
-    const { store, epochs, inSync } = this.#role;
+    const { store, epochs, inSync, following, note } = this.#role;
+    const isSlave = this.#broker !== undefined && following !== undefined;
     return {
       ...logEndOf({ epochs: epochs.entries, endOffset: store.writtenOffset }),
       confirmOffset: Math.min(store.confirmedOffset, store.writtenOffset),
       syncStateSetEpoch: inSync?.known.setEpoch ?? this.#state?.syncStateSetEpoch,
       fitness: this.disk.fitness,
+      isIntact: note.isIntact,
+      lacksMaster: isSlave && !following.hearsMaster && this.disk.fitness !== Fitness.CANNOT_WRITE,
+      memberIds: isSlave && note.memberIds.length > 0 ? note.memberIds.join(";") : undefined,
+      lastMasterEpoch: note.masterEpoch,
     };
   }
 

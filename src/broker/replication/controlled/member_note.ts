@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq/member.json`: what a member must remember about itself across restarts. */
-import { asInteger, asText } from "../../../protocol/bodies/json_fields.ts";
+import { asArray, asInteger, asText } from "../../../protocol/bodies/json_fields.ts";
 import type { JsonFile } from "../../state/json_file.ts";
 
 interface Content {
@@ -8,6 +8,8 @@ interface Content {
   readonly mayLackEnd: boolean;
   readonly masterEpoch: number;
   readonly lacksUntilMs: number;
+  readonly isIntact: boolean;
+  readonly memberIds: readonly number[];
 }
 
 export interface StartFacts {
@@ -31,6 +33,8 @@ export class MemberNote {
       mayLackEnd: object.mayLackEnd === true,
       masterEpoch: asInteger(object.masterEpoch, 0),
       lacksUntilMs: asInteger(object.lacksUntilMs, 0),
+      isIntact: object.isIntact === true,
+      memberIds: asArray(object.memberIds).map((id) => asInteger(id, 0)),
     }));
     const wasRebooted = bootId === undefined || bootId !== stored?.bootId;
     const mayLackEnd = (stored?.mayLackEnd ?? false) || lacksEpochs || (hadUnflushed && wasRebooted);
@@ -39,6 +43,8 @@ export class MemberNote {
       mayLackEnd,
       masterEpoch: stored?.masterEpoch ?? 0,
       lacksUntilMs: stored?.lacksUntilMs ?? 0,
+      isIntact: (stored?.isIntact ?? false) && !mayLackEnd,
+      memberIds: stored?.memberIds ?? [],
     };
     if (wasRebooted || mayLackEnd !== stored?.mayLackEnd) this.#save({});
   }
@@ -58,6 +64,27 @@ export class MemberNote {
     return this.#content.lacksUntilMs;
   }
 
+  /** This member has lost nothing since it was last in sync. Unlike the doubt of `mayLackEnd`, no wait restores it. */
+  get isIntact(): boolean {
+    return this.#content.isIntact;
+  }
+
+  /** The members of the set, for a controller that has lost its record. */
+  get memberIds(): readonly number[] {
+    return this.#content.memberIds;
+  }
+
+  /** @throws ResponseError if the write fails */
+  noteMembers(ids: readonly number[]): void {
+    const memberIds = [...new Set(ids)].sort((a, b) => a - b);
+    if (memberIds.join() !== this.memberIds.join()) this.#save({ memberIds });
+  }
+
+  /** @throws ResponseError if the write fails */
+  noteInSync(): void {
+    if (!this.isIntact) this.#save({ isIntact: true });
+  }
+
   /** @throws ResponseError if the write fails */
   noteEarlyDeletion(lacksUntilMs: number): void {
     this.#save({ lacksUntilMs });
@@ -70,7 +97,7 @@ export class MemberNote {
 
   /** A master's log is complete by definition. @throws ResponseError if the write fails */
   beginAsMaster(masterEpoch: number): void {
-    this.#save({ masterEpoch, mayLackEnd: false });
+    this.#save({ masterEpoch, mayLackEnd: false, isIntact: true });
   }
 
   #save(changes: Partial<Content>): void {

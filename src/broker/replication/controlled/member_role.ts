@@ -35,6 +35,7 @@ export interface MemberRoleOptions extends MemberContext {
   readonly election: SetState | undefined;
   readonly api: Pick<ControllerApi, "alterSyncStateSet">;
   readonly reachesController: () => boolean;
+  readonly awaitsHandover: (isIsolated: boolean) => boolean;
   /** The connection to the master has begun or ended. */
   readonly onFollowingChange: () => void;
   readonly onDiverged: (cut: LogCut) => void;
@@ -118,6 +119,17 @@ export class MemberRole {
     return dispatchedOffset > Math.max(confirmedOffset, minPhysicalOffset);
   }
 
+  /** Saves what later elections need to know of `state`. */
+  remember({ syncStateSet, memberIds = this.note.memberIds }: SetState): void {
+    const { note, inSync, following, id } = this;
+    try {
+      note.noteMembers([...memberIds, ...syncStateSet, ...inSync?.known.electable ?? []]);
+      if (following?.hasCaughtUp && syncStateSet.includes(id!)) note.noteInSync();
+    } catch {
+      // A full disk must not keep the member from its role. The next call tries again.
+    }
+  }
+
   /** From now on this broker neither acknowledges nor reports anything. */
   leave(reason: string): void {
     this.inSync?.end(reason);
@@ -146,7 +158,12 @@ export class MemberRole {
       epoch,
       elected,
       epochs: epochs.entries,
-      alter: (wanted, fence) => api.alterSyncStateSet({ ...master, fence: fence || undefined }, wanted),
+      alter: (wanted, fence, confirmedOffset) => {
+        this.note.noteMembers([...this.note.memberIds, ...wanted.syncStateSet]);
+        const request = { ...master, fence: fence || undefined, ...wanted.eligible && { confirmedOffset } };
+        return api.alterSyncStateSet(request, wanted);
+      },
+      awaitsHandover: options.awaitsHandover,
       mayAdd: options.reachesController,
     });
   }

@@ -119,6 +119,8 @@ export class TableFeed {
    * @returns whether the in-sync slaves copied them in time
    */
   async handOver(): Promise<boolean> {
+    // A change would end the eligibility of the members that have left.
+    if (this.#options.set.hasEligible) return false;
     this.#leavingUntilMs = this.#options.clock.monotonicMs() + LEAVING_MS;
     return await this.#confirm(true, HAND_OVER_MS).catch(() => false);
   }

@@ -18,7 +18,7 @@ import {
 import type { Cluster } from "../../../admin/cluster.ts";
 import { absentMembers, forgetBroker } from "../../../admin/missing_brokers.ts";
 import type { ControllerApi } from "../../../requests/controller_api.ts";
-import type { Replica, ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
+import { isElectable, type Replica, type ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
 import type { Cell } from "../../command/columns.ts";
 import { confirm } from "../../command/confirm.ts";
 import type { Output } from "../../command/output.ts";
@@ -76,7 +76,7 @@ const show = adminCommand({
   name: "set",
   summary: "Show the master and the members of broker sets with automatic failover",
   help:
-    "Only members that are in sync can be elected. ID is the id from the controllers; routes show the master " +
+    "Only members that are in sync or eligible can be elected. ID is the id from the controllers; routes show the master " +
     "as 0. LOG-END is from the last heartbeat. Apache's controllers report neither HEARD-BY nor LOG-END.",
   operands: [{ ...brokerOperand, isOptional: true }],
   options: controllerOption,
@@ -86,7 +86,7 @@ const show = adminCommand({
   ],
   json: `{"sets": [{"broker", "cluster", "masterId", "isMasterAlive", "epoch", "syncStateSetEpoch",
   "election": {"timeMs", "reason", "controller"},
-  "members": [{"id", "address", "isAlive", "isInSync", "heardBy": [controllers], "logEpoch", "logMaxOffset",
+  "members": [{"id", "address", "isAlive", "isInSync", "isEligible", "heardBy": [controllers], "logEpoch", "logMaxOffset",
     "absence": silent|noMaster|notFollowing|catchingUp, "problem"}]}]}`,
   async run({ cluster, given, operands: [name], out }) {
     if (name?.includes("=")) throw new UsageError("to change a key, run `rmq broker config set`.");
@@ -124,6 +124,7 @@ function factsOf(broker: string, set: ReplicasInfo, problems: ReadonlyMap<Replic
       address: member.brokerAddress,
       isAlive: member.alive,
       isInSync: member.inSync,
+      isEligible: member.isEligible ?? false,
       heardBy: member.heardBy ?? null,
       logEpoch: member.log?.epoch ?? null,
       logMaxOffset: member.log?.maxOffset ?? null,
@@ -155,7 +156,7 @@ async function print(out: Output, name: string, set: ReplicasInfo): Promise<void
         member.brokerId,
         member.brokerAddress,
         member.brokerId === set.masterBrokerId ? "master" : "slave",
-        member.inSync ? "yes" : { text: "no", colour: "yellow" },
+        member.inSync ? "yes" : { text: member.isEligible ? "no, eligible" : "no", colour: "yellow" },
         member.heardBy?.length ?? "-",
         member.log?.maxOffset ?? "-",
         absence === undefined
@@ -170,7 +171,7 @@ const elect = adminCommand({
   name: "elect",
   summary: "Make a member of a broker set its master",
   help:
-    "The member must be alive and in sync; then no acknowledged message is lost, and the master first hands over its " +
+    "The member must be alive, and in sync or eligible; then no acknowledged message is lost, and the master first hands over its " +
     "consumer offsets. Use --unclean only if all " +
     "members of the in-sync set are gone for good: the set loses the messages that only they had. Apache's " +
     "controllers ignore --unclean.",
@@ -186,7 +187,7 @@ const elect = adminCommand({
     const api = await connect(cluster, given.controller);
     const set = await oneSet(api, brokerName);
     const member = memberOf(set, brokerName, brokerId);
-    const unclean = given.unclean && !member.inSync;
+    const unclean = given.unclean && !isElectable(member);
     if (unclean) {
       const ends = set.replicas.map(({ brokerId, log }) =>
         `${brokerId}: ${log === undefined ? "unknown" : `epoch ${log.epoch}, offset ${log.maxOffset}`}`
@@ -339,7 +340,7 @@ async function removeMembers(
   notice: string,
 ): Promise<Forgotten> {
   const gone = ids.map((id) => ({ id, address: memberOf(set, brokerName, id).brokerAddress }));
-  const isLast = set.replicas.every(({ brokerId, inSync }) => !inSync || ids.includes(brokerId));
+  const isLast = set.replicas.every((member) => !isElectable(member) || ids.includes(member.brokerId));
   const warning = isLast ? "No other member is known to have every message. " : "";
   await confirm(surroundings, given.yes, `${warning}${notice}Remove ${membersText(gone)} from ${brokerName}`);
   const clusterName = set.clusterName ?? (await cluster.brokers({ broker: brokerName }))[0].cluster;

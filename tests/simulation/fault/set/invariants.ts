@@ -65,7 +65,11 @@ export class Invariants {
     if (message === undefined) return;
     for (const machine of this.#machines) {
       this.require(
-        !this.record!.inSync.includes(machine.id!) || machine.mayLackEnd || machine.has(message),
+        !this.record?.eligible?.ids.includes(machine.id!) || !machine.isIntact || machine.has(message),
+        () => `${machine.name} is eligible without the acknowledged ${name(message)}`,
+      );
+      this.require(
+        !this.record?.inSync.includes(machine.id!) || machine.mayLackEnd || machine.has(message),
         () => `${machine.name} is electable without the acknowledged ${name(message)}`,
       );
     }
@@ -82,10 +86,8 @@ export class Invariants {
   checkConsumer({ name, role }: Machine): void {
     if (role === undefined || role.showsUnconfirmed) return;
     const queueOffset = role.store.maxOffset(TOPIC, 0) - 1;
-    if (queueOffset < 0) return;
-    const entry = role.store.queueEntry(TOPIC, 0, queueOffset);
-    const message = entry && role.store.readMessage(entry.physicalOffset);
-    this.#see(queueOffset, Buffer.from(message?.body ?? []).toString(), `a consumer of ${name}`);
+    if (queueOffset < role.store.minOffset(TOPIC, 0)) return;
+    this.#see(queueOffset, bodyAt(role.store, queueOffset), `a consumer of ${name}`);
   }
 
   /** Members would not notice, since they also compare records; Apache's would keep a wrong log. */
@@ -99,7 +101,7 @@ export class Invariants {
     if (this.#agreed.get(pair) === end) return;
     this.#agreed.set(pair, end);
     const at = one.store.recordBefore(end)?.physicalOffset;
-    if (at === undefined) return;
+    if (at === undefined || at < other.store.minPhysicalOffset) return;
     const [a, b] = [one, other].map(({ store }) => store.readWrittenRecord(at) ?? new Uint8Array());
     this.require(
       Buffer.compare(a, b) === 0,
@@ -115,6 +117,11 @@ export class Invariants {
       () => `queue offset ${queueOffset} is given twice: ${reader} sees ${body.trim()} after ${known.trim()}`,
     );
   }
+}
+
+export function bodyAt(store: MemberRole["store"], queueOffset: number): string {
+  const entry = store.queueEntry(TOPIC, 0, queueOffset);
+  return Buffer.from((entry && store.readMessage(entry.physicalOffset))?.body ?? []).toString();
 }
 
 function name({ body, epoch, physicalOffset }: Stored): string {

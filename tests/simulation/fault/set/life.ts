@@ -1,20 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 /** One seeded schedule of a controlled set: members, two controllers, their engine, the network and the clocks. */
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { setImmediate } from "node:timers/promises";
 import { ControllerApi } from "../../../../src/requests/controller_api.ts";
 import type { BrokerSettings } from "../../../../src/config/broker_settings.ts";
 import { Controller } from "../../../../src/controller/controller.ts";
+import type { Engine } from "../../../../src/controller/engine.ts";
 import { parseRecord } from "../../../../src/controller/record.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { Dispatch } from "../../../../src/remoting/dispatch.ts";
+import type { MessageStore } from "../../../../src/store/message_store.ts";
 import { ManualClock } from "../../../harness/manual_clock.ts";
 import { memoryBrokerConfig } from "../../../harness/memory_broker.ts";
 import { MemoryEngine } from "../../../harness/memory_engine.ts";
 import { MemoryNetwork } from "../../../harness/memory_network.ts";
 import type { SeededRandom } from "../../../harness/seeded_random.ts";
-import { bodiesOf } from "../../../harness/store.ts";
-import { Invariants } from "./invariants.ts";
+import { bodyAt, Invariants } from "./invariants.ts";
 import { Machine, TOPIC } from "./machine.ts";
 import { Process } from "./process.ts";
 import { Requests } from "./requests.ts";
@@ -24,6 +26,13 @@ const ENGINE = "etcd";
 const PORT = 9878;
 /** Covers the wait after a power cut and the slowest retries. */
 const HEALING_MS = 120_000;
+
+const EXPIRING = [
+  "fileReservedTime=0",
+  "cleanResourceInterval=100",
+  "flushConsumeQueueThoroughInterval=100",
+  "deleteCommitLogFilesInterval=0",
+];
 
 const configurations = new Map<string, BrokerSettings>();
 
@@ -37,7 +46,7 @@ function settingsOf(...pairs: string[]): BrokerSettings {
       ...["mappedFileSizeCommitLog=4096", "maxHashSlotNum=8", "maxIndexNum=200", "timerWheelEnable=false"],
       ...pairs,
     ]);
-    configurations.set(key, { ...settings, commitLogFileBytes: 4096 });
+    configurations.set(key, { ...settings, commitLogFileBytes: 4096, deleteAtHours: [] });
   }
   return configurations.get(key)!;
 }
@@ -48,11 +57,23 @@ export interface LifeOptions {
   readonly minInSync?: number;
   /** Like Apache's, the controllers refuse a request that leaves the set as it is. */
   readonly refusesFences?: boolean;
+  /** Like 0.3.0, the second controller knows no eligible members. */
+  readonly hasOlderController?: boolean;
+  /** Log files expire as soon as a store is asked to delete them. */
+  readonly expiresFiles?: boolean;
 }
 
 export class SetLife {
   readonly story: string[] = [];
-  readonly counts = { acknowledged: 0, elections: 0, cuts: 0, faults: 0 };
+  readonly counts = {
+    acknowledged: 0,
+    elections: 0,
+    cuts: 0,
+    faults: 0,
+    eligibleElections: 0,
+    asideStores: 0,
+    lostRecords: 0,
+  };
   readonly machines: Machine[];
   readonly invariants: Invariants;
   readonly random: SeededRandom;
@@ -68,6 +89,7 @@ export class SetLife {
   readonly #time = new ManualClock();
   readonly #requests: Requests;
   readonly #controllers = new Map<string, { process: Process; controller: Controller }>();
+  readonly #emptyEngine: () => void;
   #sendCount = 0;
 
   constructor(random: SeededRandom, options: LifeOptions) {
@@ -76,9 +98,12 @@ export class SetLife {
     const time = this.#time;
     this.network = new MemoryNetwork(random, time);
     this.engine = new MemoryEngine(time);
+    this.#emptyEngine = this.engine.backUp();
     this.#requests = new Requests(time, {
       passes: (from, to) => !this.blocked.has(`${from} ${to}`),
       delayMs: (code) => this.#delayMs(code === RequestCode.CONTROLLER_ALTER_SYNC_STATE_SET ? 5 : 1),
+      editAnswer: (host, body) =>
+        this.#isOlder(host) ? Buffer.from(withoutEligible(Buffer.from(body).toString())) : body,
       edit: (request) => {
         const { fence: _, ...fields } = request.fields ?? {};
         return options.refusesFences ? { ...request, fields } : request;
@@ -92,6 +117,7 @@ export class SetLife {
       settings: settingsOf(
         `flushDiskType=${options.flushMode}_FLUSH`,
         `minInSyncReplicas=${options.minInSync ?? 1}`,
+        ...options.expiresFiles ? EXPIRING : [],
       ),
       onOpened: (machine: Machine, { masterEpoch, store }: NonNullable<Machine["role"]>) => {
         const role = masterEpoch === undefined ? "slave" : `master of ${masterEpoch}`;
@@ -116,8 +142,10 @@ export class SetLife {
       if (!key.startsWith("sets/")) return;
       const record = parseRecord(key.slice("sets/".length), value);
       this.tell(
-        `record: epoch ${record.epoch}, master ${record.master}, set ${record.inSync} (${record.setEpoch})`,
+        `record: epoch ${record.epoch}, master ${record.master}, set ${record.inSync} (${record.setEpoch})` +
+          (record.eligible ? `, eligible ${record.eligible.ids}` : ""),
       );
+      if (this.invariants.record?.eligible?.ids.includes(record.master!)) this.counts.eligibleElections++;
       const elected = this.machines.find(({ id }) => id !== undefined && id === record.master);
       if (this.cutsPowerOfElected && elected && elected !== this.master && this.maySurvive(elected)) {
         this.cutsPowerOfElected = false;
@@ -173,7 +201,13 @@ export class SetLife {
       notify: async (...call: [string, { code: number }]) => void await client.request(...call, 1000),
     };
     const address = `${host}:${PORT}`;
-    const controller = new Controller({ engine, clock: process, address, group: "rmq", notifier });
+    const controller = new Controller({
+      engine: this.#isOlder(host) ? forgettingEligible(engine) : engine,
+      clock: process,
+      address,
+      group: "rmq",
+      notifier,
+    });
     this.#requests.listen(address, process, new Dispatch(controller.handlers));
     this.#controllers.set(host, { process, controller });
   }
@@ -187,6 +221,14 @@ export class SetLife {
     this.#requests.onDeath(running.process, false);
   }
 
+  /** Kills all servers, and empties the engine. */
+  loseRecord(): void {
+    this.end();
+    this.#emptyEngine();
+    this.invariants.record = undefined;
+    this.counts.lostRecords++;
+  }
+
   /** An operator names a master. The controller refuses one that is not in sync. */
   order(brokerId: number, resignedEpoch?: number): void {
     const client = this.#requests.clientOf(new Process("operator", this.#time));
@@ -197,7 +239,7 @@ export class SetLife {
   }
 
   /** Sends to every broker that considers itself master. */
-  send(): void {
+  send(isAck = false): void {
     for (const machine of this.machines) {
       if (!machine.isRunning || machine.role?.inSync === undefined) continue;
       const { begunEpoch } = this.invariants;
@@ -205,7 +247,7 @@ export class SetLife {
         if (outcome !== "STORED") return;
         this.counts.acknowledged++;
         this.invariants.onAcknowledged(stored, begunEpoch);
-      });
+      }, isAck);
     }
   }
 
@@ -250,6 +292,7 @@ export class SetLife {
     for (const host of CONTROLLERS) if (this.controllerAt(host) === undefined) this.startController(host);
     for (const machine of this.machines) {
       machine.files.dieAt(Infinity);
+      machine.blockPort(false);
       machine.process?.resume();
     }
     await this.until("complete", () => {
@@ -259,10 +302,18 @@ export class SetLife {
     const count = this.counts.acknowledged;
     await this.until("acknowledging", () => (this.send(), this.counts.acknowledged > count));
     await this.until("equal", () => this.isComplete);
-    const lists = await Promise.all(this.machines.map(({ role }) => bodiesOf(role!.store, TOPIC)));
-    for (const list of lists) assert.deepEqual(list, lists[0]);
-    for (const { queueOffset, body } of this.invariants.acknowledged) {
-      assert.equal(lists[0][queueOffset], body);
+    const { store: ofMaster } = this.master!.role!;
+    for (const { role, asideCount } of this.machines) {
+      const { store } = role!;
+      const [first, firstOfMaster] = [store, ofMaster].map(firstReadable);
+      assert.ok(first === 0 || this.options.expiresFiles);
+      for (let offset = Math.max(first, firstOfMaster); offset < store.maxOffset(TOPIC, 0); offset++) {
+        assert.equal(bodyAt(store, offset), bodyAt(ofMaster, offset));
+      }
+      for (const { queueOffset, body } of this.invariants.acknowledged) {
+        if (queueOffset >= first) assert.equal(bodyAt(store, queueOffset), body);
+      }
+      this.counts.asideStores += asideCount;
     }
   }
 
@@ -282,8 +333,33 @@ export class SetLife {
     for (const host of CONTROLLERS) this.killController(host);
   }
 
+  #isOlder(host: string): boolean {
+    const { refusesFences, hasOlderController } = this.options;
+    return CONTROLLERS.slice(refusesFences ? 0 : hasOlderController ? 1 : 2).includes(host);
+  }
+
   #delayMs(weight: number): number {
     if (this.random.next() >= Math.min(0.6, this.trouble * weight)) return 0;
     return this.random.next() < 0.3 ? Infinity : this.random.between(1, 6000);
   }
+}
+
+function withoutEligible(json: string): string {
+  return json.replace(/,"eligible":(\[.*?\]|\{.*?\})/, "");
+}
+
+function forgettingEligible(engine: Engine): Engine {
+  return {
+    ...engine,
+    read: async (prefixes) =>
+      (await engine.read(prefixes)).map((entry) => ({ ...entry, value: withoutEligible(entry.value) })),
+    swap: (key, revision, value) => engine.swap(key, revision, withoutEligible(value)),
+  };
+}
+
+/** A queue is trimmed a moment after its log file is deleted. */
+function firstReadable(store: MessageStore): number {
+  let offset = store.minOffset(TOPIC, 0);
+  while ((store.queueEntry(TOPIC, 0, offset)?.physicalOffset ?? Infinity) < store.minPhysicalOffset) offset++;
+  return offset;
 }

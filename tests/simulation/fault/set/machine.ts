@@ -12,6 +12,7 @@ import {
   SetMember,
 } from "../../../../src/broker/replication/controlled/member.ts";
 import type { MemberRole } from "../../../../src/broker/replication/controlled/member_role.ts";
+import type { BytePipe, Network } from "../../../../src/broker/replication/log_shipping/pipe.ts";
 import { queryMessageHandlers } from "../../../../src/broker/pull/query_message.ts";
 import type { BrokerSettings } from "../../../../src/config/broker_settings.ts";
 import { encodeKvTable } from "../../../../src/protocol/bodies/kv_table.ts";
@@ -66,7 +67,9 @@ export class Machine {
   #durability: Durability | undefined;
   #bootCount = 0;
   /** What its member believes; true from a power cut under ASYNC_FLUSH until the member has started. */
-  #note = { mayLackEnd: false };
+  #note = { mayLackEnd: false, isIntact: false };
+  #isPortBlocked = false;
+  readonly #accepted: BytePipe[] = [];
 
   constructor(name: string, world: World) {
     this.name = name;
@@ -83,6 +86,21 @@ export class Machine {
 
   get mayLackEnd(): boolean {
     return this.#world.settings.flushMode === "ASYNC" && this.#note.mayLackEnd;
+  }
+
+  get isIntact(): boolean {
+    return this.#note.isIntact;
+  }
+
+  /** How many stores it has set aside. */
+  get asideCount(): number {
+    return this.files.list(`${this.#world.settings.storeDirectory}/aside`).length;
+  }
+
+  /** A firewall resets all connections to its replication port, or stops doing so. */
+  blockPort(isBlocked: boolean): void {
+    this.#isPortBlocked = isBlocked;
+    if (isBlocked) this.process?.run(() => this.#accepted.splice(0).forEach((pipe) => pipe.close()));
   }
 
   get problem(): string | undefined {
@@ -120,16 +138,19 @@ export class Machine {
 
   cutPower(): void {
     this.#bootCount++;
-    this.#note = { mayLackEnd: true };
+    this.#note = { mayLackEnd: true, isIntact: this.isIntact && this.#world.settings.flushMode === "SYNC" };
     this.#die(true, this.files.crash(this.#world.random));
   }
 
-  /** Stores a message as a send does. `settle` is not called if the broker rejects it. */
-  send(body: string, settle: (stored: Stored, outcome: Outcome) => void): void {
+  /**
+   * Stores a message as a send does. `settle` is not called if the broker rejects it.
+   * @param isAck like a consumer's ack, it is also accepted and confirmed by a set below its minimum
+   */
+  send(body: string, settle: (stored: Stored, outcome: Outcome) => void, isAck = false): void {
     const { store, inSync, masterEpoch: epoch } = this.role!;
     const { files } = this;
     try {
-      inSync!.confirmation.policy.requireMembers!(inSync!.confirmation);
+      if (!isAck) inSync!.confirmation.policy.requireMembers!(inSync!.confirmation);
     } catch {
       return;
     }
@@ -137,19 +158,25 @@ export class Machine {
       const { physicalOffset, queueOffset, endOffset } = store.append(draft(TOPIC, body));
       const bytes = Buffer.from(body);
       const stored = { body, epoch: epoch!, physicalOffset, queueOffset, bytes };
-      this.#durability!.when(endOffset, true, (outcome) => files.isDead || settle(stored, outcome));
+      this.#durability!.when(endOffset, true, (outcome) => {
+        const isConfirmedAlone = isAck && outcome === "SLAVE_NOT_AVAILABLE" &&
+          store.dispatchedOffset >= endOffset;
+        if (!files.isDead) settle(stored, isConfirmedAlone ? "STORED" : outcome);
+      });
     } catch (error) {
       if (!(error instanceof StoreRefusedError)) throw error;
     }
   }
 
-  /** Whether its disk has the message, whatever its process is doing. */
+  /** Whether its disk has the message, or only later files, whatever its process is doing. */
   has({ physicalOffset, bytes }: Stored): boolean {
     const { commitLogDirectory, commitLogFileBytes } = this.#world.settings;
     const position = physicalOffset % commitLogFileBytes;
     const path = segmentPath(commitLogDirectory, physicalOffset - position);
     const files = this.files.isDead ? this.files.kill() : this.files;
-    if (files.stat(path) === undefined) return false;
+    if (files.stat(path) === undefined) {
+      return Number(files.list(commitLogDirectory).sort()[0]) > physicalOffset;
+    }
     const bodyAt = position + BODY_AT;
     return bytes.equals(files.read(path).subarray(bodyAt, bodyAt + bytes.length));
   }
@@ -178,7 +205,7 @@ export class Machine {
     });
     const cutOnClose = store.cutOnClose.bind(store);
     store.cutOnClose = (cut) => (world.onCut(this, cut), cutOnClose(cut));
-    const network = world.network.of(this.name, () => !clock.isDead);
+    const network = this.#behindFirewall(world.network.of(this.name, () => !clock.isDead));
     const role = takeRole(store, network);
     const serving = await listenForSlaves(settings, store, clock, network, role.stream);
     if (clock.isDead) throw new Error("killed");
@@ -202,6 +229,18 @@ export class Machine {
         role.close();
         await store.close();
       },
+    };
+  }
+
+  #behindFirewall({ connect, listen }: Network): Network {
+    return {
+      connect,
+      listen: (host, port, onPipe) =>
+        listen(host, port, (pipe) => {
+          if (this.#isPortBlocked) return pipe.close();
+          this.#accepted.push(pipe);
+          onPipe(pipe);
+        }),
     };
   }
 

@@ -16,6 +16,8 @@ export interface Links {
   delayMs(code: number): number;
   /** Lets a test change a request on its way. */
   edit(request: OutgoingRequest): OutgoingRequest;
+  /** Lets a test change the body of an answer from `host`. */
+  editAnswer(host: string, body: Uint8Array): Uint8Array;
 }
 
 interface Server {
@@ -111,7 +113,7 @@ export class Requests {
           fields: null,
           remark: null,
           ...response,
-          body: body.length > 0 ? body : null,
+          body: body.length > 0 ? this.#links.editAnswer(host, body) : null,
         } as Command;
         if (server.process.isDead) return;
         this.#deliver(server.process, from, this.#links.delayMs(request.code), () => done(answer));

@@ -2,7 +2,7 @@
 /** Draws a set and its faults from a seed. */
 import type { SeededRandom } from "../../../harness/seeded_random.ts";
 import type { SeededRun } from "../campaign.ts";
-import { SetLife } from "./life.ts";
+import { type LifeOptions, SetLife } from "./life.ts";
 import type { Machine } from "./machine.ts";
 
 /** A fault returns its description, or nothing if it does not apply. */
@@ -56,6 +56,29 @@ const MEMBER_FAULTS: readonly Fault[] = [
   ({ network }) => `a replication link breaks: ${network.breakSome()}`,
 ];
 
+/** They leave a master alone, a member far behind, or the controllers without a record. */
+const OUTAGES: readonly Fault[] = [
+  (life) => {
+    for (const one of life.machines) if (one !== life.master) one.kill();
+    return "all slaves are killed";
+  },
+  ({ master }) => master && (master.kill(), `the master ${master.name} is killed`),
+  (_, machine) => (machine.blockPort(true), `the replication port of ${machine.name} is blocked`),
+  (life) => (life.send(true), "a consumer acknowledges"),
+  (life) => {
+    if (!life.options.expiresFiles || !life.master?.isRunning) return undefined;
+    for (let count = 0; count < 30; count++) life.send(true);
+    life.master.role?.store.deleteExpiredFiles();
+    return "the master's log files fill and expire";
+  },
+  (life) => {
+    const hasServed = life.machines.every(({ isIntact }) => isIntact);
+    if (!hasServed || life.counts.lostRecords > 0 || life.random.next() < 0.7) return undefined;
+    life.loseRecord();
+    return "all servers are killed, and etcd loses its data";
+  },
+];
+
 const OTHER_FAULTS: readonly Fault[] = [
   (life) => {
     const link = `${life.pick(life.hosts)} ${life.pick(life.hosts)}`;
@@ -94,13 +117,36 @@ function repair(life: SetLife): void {
 }
 
 export function schedule(random: SeededRandom): SeededRun {
-  const pick = <T>(...items: T[]) => items[random.between(0, items.length - 1)];
+  const pick = pickerOf(random);
   const options = {
     memberCount: pick(2, 2, 3, 3, 5),
     flushMode: pick("SYNC" as const, "ASYNC" as const),
     minInSync: pick(1, 1, 1, 2),
     refusesFences: pick(true, false),
   };
+  return runOf(random, options, MEMBER_FAULTS);
+}
+
+/** Sets that need several members in sync, as generated clusters do, and often lack them. */
+export function outageSchedule(random: SeededRandom): SeededRun {
+  const pick = pickerOf(random);
+  const memberCount = pick(2, 3, 3, 5);
+  const options = {
+    memberCount,
+    flushMode: pick("SYNC" as const, "ASYNC" as const),
+    minInSync: memberCount === 5 ? 3 : 2,
+    hasOlderController: pick(true, false, false),
+    expiresFiles: pick(true, false),
+  };
+  return runOf(random, options, [...MEMBER_FAULTS, ...OUTAGES, ...OUTAGES, ...OUTAGES]);
+}
+
+function pickerOf(random: SeededRandom) {
+  return <T>(...items: T[]) => items[random.between(0, items.length - 1)];
+}
+
+function runOf(random: SeededRandom, options: LifeOptions, memberFaults: readonly Fault[]): SeededRun {
+  const pick = pickerOf(random);
   const life = new SetLife(random, options);
   const sendRate = pick(0.02, 0.1, 0.5);
   const faultRate = pick(0.04, 0.1);
@@ -114,7 +160,7 @@ export function schedule(random: SeededRandom): SeededRun {
         if (random.next() < sendRate) life.send();
         if (random.next() < faultRate) {
           const machine = random.next() < 0.5 && life.master || life.pick(life.machines);
-          const fault = life.pick(random.next() < 0.8 ? MEMBER_FAULTS : OTHER_FAULTS)(life, machine);
+          const fault = life.pick(random.next() < 0.8 ? memberFaults : OTHER_FAULTS)(life, machine);
           if (fault) life.tell(fault), life.counts.faults++;
         }
         if (random.next() < 0.08) repair(life);

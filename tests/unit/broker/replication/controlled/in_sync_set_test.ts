@@ -40,13 +40,13 @@ class Master {
   readonly #requests: string[] = [];
   #pending: { settle: PromiseWithResolvers<object>; wanted: { syncStateSetEpoch: number } } | undefined;
 
-  constructor(members: number[], settings = {}) {
+  constructor(members: number[], settings = {}, eligible?: number[]) {
     const alter = (wanted: { syncStateSet: number[]; syncStateSetEpoch: number }, isFence: boolean) => {
       this.#requests.push(`${wanted.syncStateSet}${isFence ? " fence" : ""}`);
       this.#pending = { settle: Promise.withResolvers(), wanted };
       return this.#pending.settle.promise;
     };
-    const elected = { syncStateSet: members, syncStateSetEpoch: 1 };
+    const elected = { syncStateSet: members, syncStateSetEpoch: 1, eligible };
     const { clock, store } = this;
     this.set = new InSyncSet(
       {
@@ -59,6 +59,7 @@ class Master {
         epoch: 1,
         epochs: [],
         mayAdd: () => this.mayAdd,
+        awaitsHandover: () => false,
       } as never,
     );
     for (const id of members.slice(1)) this.#follow(id, 100);
@@ -575,4 +576,15 @@ test("a short timeout still leaves a slave a second, and a master alone is follo
   const alone = new Master([1]);
   alone.tick(2);
   assert.equal(alone.set.followedMs, alone.clock.monotonicMs());
+});
+
+test("a controller that hides the eligible members does not free a master from them", async () => {
+  const master = new Master([1, 2], { minInSyncReplicas: 2 }, []);
+  master.disconnect(2);
+  assert.equal(master.tick(), "1");
+  await master.answer(new Error("no answer"));
+  master.set.learn({ syncStateSet: [1], syncStateSetEpoch: 2 });
+  assert.deepEqual([master.write(200), master.tick()], [100, "1 fence"]);
+  await master.answer();
+  assert.equal(master.store.confirmedOffset, 200);
 });
