@@ -15,6 +15,11 @@ interface Benchmark {
 }
 
 const BENCHMARKS: Record<string, Benchmark> = {
+  "carry": {
+    script: "carry.ts",
+    about: "Pauses and memory while a million timers are carried out of a log file",
+    isOnBun: true,
+  },
   "check": {
     script: "check.ts",
     about: "Fails where rmq, measured against Apache, is slower than recorded on this machine",

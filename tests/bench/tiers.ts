@@ -5,7 +5,7 @@
  *
  *     deno task bench tiers [MIB_PER_FILE=512] [BODY_BYTES=1024] [QUEUES=16]
  */
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { setImmediate, setTimeout } from "node:timers/promises";
@@ -13,6 +13,7 @@ import { markdownTable } from "markdown-table";
 import type { MessageStore } from "../../src/store/message_store.ts";
 import { draft, openStore, temporaryDirectory } from "../harness/store.ts";
 import { BUCKET, hasS3Server, startS3Server } from "../harness/processes/s3_server.ts";
+import { threadMs } from "./thread_time.ts";
 
 const [fileMib = 512, bodyBytes = 1024, queueCount = 16] = process.argv.slice(2).map(Number);
 const directory = temporaryDirectory();
@@ -30,12 +31,6 @@ const options = {
 };
 const rows = [["step", "µs of processor per message", "MB/s", "longest pause, ms", "resident MB"]];
 let messageCount = 0;
-
-const THREAD_TIME = "/proc/thread-self/schedstat";
-/** The time that this thread has run, so that waiting for a busy processor does not count as a pause. */
-const threadMs = existsSync(THREAD_TIME)
-  ? () => parseInt(readFileSync(THREAD_TIME, "latin1")) / 1e6
-  : () => performance.now();
 
 async function measure(step: string, work: () => Promise<unknown>): Promise<void> {
   const [usage, startMs] = [process.cpuUsage(), performance.now()];
