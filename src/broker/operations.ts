@@ -47,6 +47,8 @@ type FollowedLog = Pick<
   BrokerParts["store"],
   | "append"
   | "directory"
+  | "holders"
+  | "logOffsetFrom"
   | "refusal"
   | "holdsBatches"
   | "logFileBytes"

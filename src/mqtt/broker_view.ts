@@ -8,6 +8,7 @@ import {
   MQTT_STATE_TOPIC,
 } from "../protocol/message/private_topics.ts";
 import type { OwnRecord } from "../store/record_draft.ts";
+import type { AppendKind } from "../store/types.ts";
 
 export type Broker = Pick<
   Operations,
@@ -28,6 +29,8 @@ export type Broker = Pick<
 >;
 
 export const STATE_TOPIC = MQTT_STATE_TOPIC;
+/** The queues of `STATE_TOPIC`. */
+export const [CHANGES, CHECKPOINTS, PACKS] = [0, 1, 2];
 export const BACKLOG_TOPIC = MQTT_BACKLOG_TOPIC;
 export const COPIES_TOPIC = MQTT_COPIES_TOPIC;
 
@@ -37,8 +40,12 @@ export function maxRowBytes({ store }: Pick<Broker, "store">): number {
 }
 
 /** @throws StoreRefusedError, MessageIllegalError */
-export function appendOwn(broker: Broker, { topic, queueId, body, propertyMap }: OwnRecord) {
-  return new PrivateQueue(broker, topic, queueId).append(body, propertyMap);
+export function appendOwn(
+  broker: Broker,
+  { topic, queueId, body, propertyMap }: OwnRecord,
+  kind?: AppendKind,
+) {
+  return new PrivateQueue(broker, topic, queueId).append(body, propertyMap, kind);
 }
 
 /** Whether a topic was deleted after a message was appended at this log offset. */

@@ -148,6 +148,7 @@ export class State implements Broker {
     const review = coalesced(() => this.#reviewSessions());
     broker.access.onChange((keepsStatuses) => keepsStatuses || queueMicrotask(review));
     broker.store.onLoss((fromOffset) => {
+      this.journal.onLoss(fromOffset);
       for (const { subscriptions } of this.sessions.table.values()) {
         for (const { feed } of subscriptions.values()) feed.rewind(fromOffset);
       }
@@ -188,6 +189,14 @@ export class State implements Broker {
     if (!this.restoration.isDone) return;
     // Snapshots would write the arriving retained messages again and again.
     if (!this.retained.hasArrivals || this.journal.hasGaps) this.journal.maintain();
+  }
+
+  /** See `Journal.carryForward`. */
+  async carryForward(): Promise<void> {
+    if (!this.restoration.isDone || this.#isClosed) {
+      throw new Error("the MQTT server is starting or stopping");
+    }
+    await this.journal.carryForward();
   }
 
   /** The connections must be closed. */

@@ -7,6 +7,7 @@ import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
 import { PeerRequestHandler } from "../../mqtt/cluster/peer_request_handler.ts";
+import { stateHolder } from "../../mqtt/sessions/holder.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -34,9 +35,11 @@ export function mqttServers(
   }
 
   return [async (operations) => {
+    const peerRequests = new PeerRequestHandler(operations);
+    const snapshotLive = () => peerRequests.host?.state().then((state) => state.carryForward());
+    operations.store.holders.add(stateHolder(operations, snapshotLive));
     // A closed port sends clients and load balancers on to the master.
     if (operations.settings().brokerRole === "SLAVE") return undefined;
-    const peerRequests = new PeerRequestHandler(operations);
     const server = hasPort ? await listen(operations, peerRequests) : undefined;
     peerRequests.open();
     return {

@@ -236,7 +236,7 @@ export class Retained {
   #messageOf(row: RetainedRow | undefined): Message | undefined {
     if (row === undefined || this.removeIfGone(row)) return undefined;
     const [topic, properties, payload, storeTimestampMs] = row;
-    const place = { topic: this.#storedTopicOf(row), physicalOffset: -1, totalBytes: 0 };
+    const place = { topic: storedTopicOf(this.#context.mapping, row), physicalOffset: -1, totalBytes: 0 };
     return new Message({
       ...place,
       properties,
@@ -257,7 +257,7 @@ export class Retained {
   removeIfGone(row: RetainedRow): boolean {
     const [topic, properties, , storedMs, logOffset] = row;
     const { clock } = this.#context;
-    if (isDeleted(this.#context, this.#storedTopicOf(row), logOffset)) {
+    if (isDeleted(this.#context, storedTopicOf(this.#context.mapping, row), logOffset)) {
       // A master that did not have the topic learns of its deletion in no other way.
       this.set(removalOf(topic, storedMs));
       return true;
@@ -266,12 +266,11 @@ export class Retained {
     if (hasExpired) this.put(removalOf(topic, storedMs));
     return hasExpired;
   }
+}
 
-  #storedTopicOf([topic, properties]: RetainedRow): string {
-    const { mapping } = this.#context;
-    const isRedirected = new PropertyText(properties).has(Property.INNER_MQTT_TOPIC);
-    return isRedirected ? mapping.defaultTopic : mapping.namedTopicOf(topic);
-  }
+export function storedTopicOf(mapping: TopicMapping, [topic, properties]: RetainedRow): string {
+  const isRedirected = new PropertyText(properties).has(Property.INNER_MQTT_TOPIC);
+  return isRedirected ? mapping.defaultTopic : mapping.namedTopicOf(topic);
 }
 
 function removalOf(topic: string, timeMs: number): RetainedRow {

@@ -12,7 +12,8 @@ import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import { messageOf } from "../../base/message_of.ts";
 import { Slices } from "../../base/loop/slices.ts";
-import { appendOwn, type Broker, STATE_TOPIC } from "../broker_view.ts";
+import type { AppendKind } from "../../store/types.ts";
+import { appendOwn, type Broker, CHANGES, CHECKPOINTS, PACKS, STATE_TOPIC } from "../broker_view.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 import type { Change } from "./changes.ts";
 import { type RecordSink, writeChanges } from "./records.ts";
@@ -21,9 +22,6 @@ import { Snapshots, type StateSource } from "./snapshots.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
-export const CHANGES = 0;
-export const CHECKPOINTS = 1;
-const PACKS = 2;
 const NO_PROPERTIES: ReadonlyMap<string, string> = new Map();
 const ANNOUNCED = new Map([["announced", "true"]]);
 const CHUNK_BYTES = 64 << 10;
@@ -37,7 +35,6 @@ const LOG_BYTES_PER_SNAPSHOT_BYTE = 20;
 const MAX_GROWTH = 2;
 /** About this much log is routed again after a crash. */
 const CHECKPOINT_LOG_BYTES = 1 << 20;
-const MIN_SNAPSHOT_AGE_MS = 60_000;
 
 interface Snapshot {
   /** The queue offset of its first record. */
@@ -85,6 +82,9 @@ export class Journal {
   #failureCount = 0;
   #repairedCount = 0;
   #writing: Promise<void> | undefined;
+  #lastProblem = "";
+  /** While a snapshot frees an old log file, the journal may use the room that is reserved for that. */
+  #kind: AppendKind = "message";
 
   constructor(
     broker: Broker,
@@ -97,9 +97,11 @@ export class Journal {
     this.#snapshot = snapshot;
     this.#routedOffset = routedOffset;
     this.#changeBytes = replayedBytes - (snapshot?.listBytes ?? 0);
-    broker.store.onLoss((fromOffset) => {
-      if (fromOffset < this.#endOffset) this.#onFailure("the log has lost its last records");
-    });
+  }
+
+  /** Call when the records from `fromOffset` on were not stored. */
+  onLoss(fromOffset: number): void {
+    if (fromOffset < this.#endOffset) this.#onFailure("the log has lost its last records");
   }
 
   /** Whether the log lacks changes until the next snapshot. */
@@ -146,6 +148,18 @@ export class Journal {
     });
   }
 
+  /** Writes a full snapshot, after which no earlier record is needed. Rejects if that fails. */
+  async carryForward(): Promise<void> {
+    while (this.#writing !== undefined) await this.#writing;
+    this.#kind = "carry";
+    this.#writing = this.#writeSnapshot(true).finally(() => {
+      this.#writing = undefined;
+      this.#kind = "message";
+    });
+    await this.#writing;
+    if (this.hasGaps) throw new Error(this.#lastProblem);
+  }
+
   /** @param isRestored whether all sessions are restored */
   async close(isRestored: boolean): Promise<void> {
     await this.#writing;
@@ -167,15 +181,13 @@ export class Journal {
   #needsFullSnapshot(): boolean {
     if (this.hasGaps) return true;
     if (this.#snapshot === undefined) return this.#changeBytes > 0;
-    const { store, clock, settings } = this.#broker;
-    const { startOffset, endOffset, listBytes, packBytes, timeMs } = this.#snapshot.full;
+    const { store } = this.#broker;
+    const { startOffset, endOffset, listBytes, packBytes } = this.#snapshot.full;
     const logEnd = store.maxPhysicalOffset;
     if (startOffset < store.minPhysicalOffset) return true;
     // The last file of the log never expires.
     if (startOffset >= logEnd - logEnd % store.logFileBytes) return false;
-    const maxAgeMs = Math.max(settings().fileReservedHours * 3_600_000 / 4, MIN_SNAPSHOT_AGE_MS);
-    return logEnd - endOffset >= (listBytes + packBytes) * LOG_BYTES_PER_SNAPSHOT_BYTE ||
-      clock.nowMs() - timeMs > maxAgeMs;
+    return logEnd - endOffset >= (listBytes + packBytes) * LOG_BYTES_PER_SNAPSHOT_BYTE;
   }
 
   async #writeSnapshot(isFull: boolean): Promise<void> {
@@ -195,6 +207,7 @@ export class Journal {
       for (const _ of this.#snapshots.write(this.#source.changes, sink, isFull)) {
         if (slices.isOver) await slices.pause();
       }
+      if (this.#kind === "carry") await this.#broker.store.holders.secureCopies();
       if (this.#failureCount > failureCount) return;
       this.#repairedCount = failureCount;
       const { packBytes } = this.#snapshots;
@@ -244,7 +257,7 @@ export class Journal {
       queueId,
       body: Buffer.from(json),
       propertyMap,
-    });
+    }, this.#kind);
     this.#endOffset = appended.endOffset;
     return { ...appended, bytes: appended.endOffset - appended.physicalOffset };
   }
@@ -259,6 +272,7 @@ export class Journal {
   }
 
   #onFailure(problem: string): void {
+    this.#lastProblem = problem;
     this.#snapshots.forget();
     if (this.#failureCount++ > this.#repairedCount) return;
     logger.warn("can't save MQTT sessions, will retry: {problem}", { problem });

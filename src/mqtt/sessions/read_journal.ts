@@ -5,9 +5,9 @@ import { messageOf } from "../../base/message_of.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import { PrivateQueue, type RecordUser } from "../../broker/state/private_queue.ts";
 import type { RecordFrame } from "../../protocol/message/record.ts";
-import { type Broker, STATE_TOPIC } from "../broker_view.ts";
+import { type Broker, CHANGES, CHECKPOINTS, STATE_TOPIC } from "../broker_view.ts";
 import type { Change } from "./changes.ts";
-import { CHANGES, type Checkpoint, CHECKPOINTS, type RecoveredJournal } from "./journal.ts";
+import type { Checkpoint, RecoveredJournal } from "./journal.ts";
 import { unpack } from "./packs.ts";
 import { Replay } from "./replay.ts";
 
