@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: "A disk of {{ $labels.node_id }} is {{ $value | humanizePercentage }} full"
           description: "Messages may be deleted before they expire, and sends soon fail. Free disk space, or lower fileReservedTime."
+      - alert: RmqLogFileHeld
+        expr: rmq_log_file_held > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node_id }} can't delete its oldest log file, which is kept for {{ $labels.holder }}"
+          description: "Sends fail once the disk is full. rmq doctor shows the cause."
       - alert: RmqNotRegistered
         expr: |
           rmq_name_servers_registered < rmq_name_servers

@@ -94,6 +94,11 @@ function* healthChecks(broker: string, health: BrokerHealth): Generator<ClusterF
     const values = { broker, path: printable(path), megabytes: Math.ceil(sizeBytes / 2 ** 20) };
     yield clusterFinding(mayBeOnlyCopy ? "asideStoreKept" : "asideStoreExpiring", values);
   }
+  // The text of a full disk's obstacle names the holder too.
+  if (health.logHold !== undefined && !obstacle?.text.includes(health.logHold.holder)) {
+    const { holder, reason } = health.logHold;
+    yield clusterFinding("logFileHeld", { broker, holder: printable(holder), error: printable(reason) });
+  }
   if (count > 0) yield clusterFinding("mqttPaused", { broker, count });
   if (endMs !== undefined && endMs < Date.now() + CERTIFICATE_WARNING_MS) {
     const date = new Date(endMs).toISOString().split("T")[0];

@@ -112,6 +112,18 @@ const KINDS = {
       "客户端在不同 Broker 上或故障切换后会得到不同的结果。请设置为相同的值。",
     ],
   },
+  logFileHeld: {
+    state: "problem",
+    subject: BROKER,
+    finding: [
+      "can't delete its oldest log file, which is kept for {holder}: {error}",
+      "无法删除最早的日志文件，该文件因 {holder} 而保留：{error}",
+    ],
+    advice: [
+      "No message is lost, but sends fail once the disk is full. Remove the cause, or add disk space.",
+      "消息不会丢失，但磁盘写满后发送将失败。请排除原因，或扩容磁盘。",
+    ],
+  },
   brokerDiskFilling: { state: "warning", ...DISK },
   brokerDiskFull: {
     state: "problem",

@@ -40,6 +40,9 @@ import { TopicWatch } from "./topic_watch.ts";
 /** For each kind, a response holds the symptoms with the most messages. */
 const MAX_SYMPTOMS_PER_KIND = 1000;
 
+/** A log file may be kept for a few cleaning rounds, as during a start. */
+const MIN_HOLD_MS = 60_000;
+
 const HIDDEN_REASON = "a user that you may not see lacks a right or exceeds a quota";
 
 /** Symptoms that differ between a group's topics only in count and age. */
@@ -145,6 +148,17 @@ export class Health {
     return obstacleOf(this.#parts);
   }
 
+  /** A holder that only waits is reported once the disk is short of room. */
+  get logHold(): BrokerHealth["logHold"] {
+    const { store, clock } = this.#parts;
+    if (store.holders.hold === undefined) return undefined;
+    const { holder, reason, hasFailed, sinceMs } = store.holders.hold;
+    const isLasting = clock.monotonicMs() - sinceMs >= MIN_HOLD_MS;
+    const isReported = store.refusal?.reason === "DISK_FULL" ||
+      (isLasting && (hasFailed || store.diskHealth().isCrowded));
+    return isReported ? { holder, reason } : undefined;
+  }
+
   /** Undefined if tiered storage keeps messages forever. */
   get retentionMs(): number | undefined {
     const ms = defaultRetentionMs(this.#parts.settings());
@@ -242,6 +256,7 @@ export class Health {
       ...shown,
       roleProblem: replicaSet.problem,
       asideStores: this.#aside.left,
+      logHold: this.logHold,
       otherMasterCount: replicaSet.otherMasterCount,
       certificateExpiryMs: Number.isFinite(certificateExpiryMs) ? certificateExpiryMs : undefined,
       pausedMqttSubscriptions: protocols.get("mqtt")?.pausedSubscriptions?.() ?? 0,

@@ -54,6 +54,10 @@ function brokerFamilies(health: Health, parts: HealthParts): Family[] {
       }),
       hasFractions: true,
     },
+    gauges("rmq_log_file_held", "1, with the holder, while a log file can't be deleted", () => {
+      const { logHold } = health;
+      return logHold === undefined ? [] : [{ labels: { holder: logHold.holder }, value: 1 }];
+    }),
     gauge("rmq_retention_seconds", "How long messages are kept", () => (health.retentionMs ?? NaN) / 1000),
     gauge("rmq_name_servers", "Name servers in namesrvAddr", () => registration.nameServers.length),
     gauge(

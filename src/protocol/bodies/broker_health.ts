@@ -161,6 +161,8 @@ export interface BrokerHealth {
   /** Why a slave does not follow, or a member can't fill its role. */
   readonly roleProblem: string | undefined;
   readonly asideStores: readonly { path: string; sizeBytes: number; mayBeOnlyCopy: boolean }[];
+  /** What keeps a log file that should have been deleted. */
+  readonly logHold: { readonly holder: string; readonly reason: string } | undefined;
   readonly otherMasterCount: number;
   readonly certificateExpiryMs: number | undefined;
   readonly pausedMqttSubscriptions: number;
@@ -178,6 +180,7 @@ export interface BrokerHealth {
 /** Leaves out what only later versions know. @throws MalformedError if it is not a JSON object */
 export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
   const object = parseJsonObject(body);
+  const hold = asObject(object.logHold);
   const obstacle = asObject(object.obstacle);
   const cause = OBSTACLE_CAUSES.find((known) => known === obstacle.cause);
   const symptoms = asArray(object.symptoms).flatMap((item): GroupSymptom[] => {
@@ -205,6 +208,9 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
     })),
     otherMasterCount: asInteger(object.otherMasterCount, 0),
     certificateExpiryMs: asInteger(object.certificateExpiryMs, 0) || undefined,
+    logHold: hold.holder === undefined
+      ? undefined
+      : { holder: asText(hold.holder, ""), reason: asText(hold.reason, "") },
     pausedMqttSubscriptions: asInteger(object.pausedMqttSubscriptions, 0),
     retentionMs: object.retentionMs === undefined ? undefined : asInteger(object.retentionMs, 0),
     clusterSettings: asTextMap(object.clusterSettings),

@@ -11,6 +11,7 @@ import { ask } from "../../../src/requests/ask.ts";
 import { writeOffset } from "../../../src/requests/offsets.ts";
 import { positionAt } from "../../harness/broker_set.ts";
 import { eventually, until } from "../../harness/until.ts";
+import { EXPIRING } from "../broker/retention/steps.ts";
 import { bodiesOf, numbered, readQueue, readTopic, type TestSite, twoSites } from "./sites.ts";
 
 const BACK = { from: "west", to: "east" };
@@ -56,6 +57,32 @@ test("groups follow, unless they consume on the target", async () => {
   assert.deepEqual((await west.bodies("orders", "early")).filter((body) => body < "b"), ["a8", "a9"]);
   for (const set of [0, 1]) await assert.rejects(east.send("orders", ["too late"], { set }), /is mirrored/);
   await west.send("orders", ["at west"]);
+});
+
+test("waiting messages outlast the log files of both clusters, and are taken over once", async () => {
+  await using sites = await twoSites({
+    eastPairs: [...EXPIRING, "recallMessageEnable=true", "messageDelayLevel=1h"],
+    westPairs: EXPIRING,
+  });
+  const { east, west, mirrors } = sites;
+  const inAnHour = { properties: { TIMER_DELAY_MS: String(HOUR_MS) } };
+  const stop = mirrors.run("orders");
+  await mirrors.caughtUp();
+  await east.send("orders", ["delayed"], { properties: { DELAY: "1" } });
+  await east.send("orders", ["timed"], inAnHour);
+  const { recallHandle } = await east.send("orders", ["recalled"], inAnHour);
+  await ask(east.master(), RequestCode.RECALL_MESSAGE, { topic: "orders", recallHandle });
+  await mirrors.caughtUp();
+  for (const site of [west, east, west]) {
+    const [master] = site.members;
+    const end = await master.logEnd();
+    await site.send("filler", ["a", "b", "c"], { body: "f".repeat(400_000) });
+    await eventually(async () => (await master.api.log()).minOffset >= end);
+    await mirrors.caughtUp();
+  }
+  await stop();
+  const { scheduledCount, expiredCount } = await mirrors.json("cutover", ["--source-lost", "--yes"]);
+  assert.deepEqual([scheduledCount, expiredCount, await timersOf(west)], [2, 0, ["delayed", "timed"]]);
 });
 
 test("after a lost source, delayed messages and retries arrive once, and the rest when it returns", async () => {
