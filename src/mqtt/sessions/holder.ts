@@ -2,12 +2,11 @@
 /** Keeps MQTT's last full snapshot in the log, on masters and slaves, with or without an MQTT port. */
 import { PrivateQueue } from "../../broker/state/private_queue.ts";
 import { asBuffer } from "../../protocol/message/record.ts";
-import type { LogHolder } from "../../store/cleaning/holders.ts";
 import { type Broker, CHANGES, CHECKPOINTS, STATE_TOPIC } from "../broker_view.ts";
 import type { Checkpoint } from "./journal.ts";
 
 /** @param snapshotLive writes a full snapshot of a server's state; undefined without a server */
-export function stateHolder(broker: Broker, snapshotLive: () => Promise<void> | undefined): LogHolder {
+export function stateHolder(broker: Broker, snapshotLive: () => Promise<void> | undefined) {
   return {
     name: "MQTT sessions and retained messages",
     firstNeededOffset: () => snapshotOffset(broker),
