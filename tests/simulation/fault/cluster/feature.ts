@@ -21,6 +21,8 @@ export interface Feature {
   setUp?(world: World, random: SeededRandom): Promise<void> | void;
   /** One step. It runs outside every process, and tells what it does. */
   act?(world: World, random: SeededRandom): void;
+  /** A decision that only a user can make. Runs in the operator's process, again and again while messages are owed. */
+  decide?(world: World): Promise<unknown>;
   /** Runs in the operator's process after the last step, while faults may still last. */
   finish?(world: World, random: SeededRandom): Promise<void>;
   /** Runs in the operator's process, once all faults have healed and all messages have arrived. */

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Requires that sends and deliveries go on without an operator. */
+/** Requires that sends and deliveries go on . */
 import type { Message } from "./model/message.ts";
 import { Producers, TOPIC } from "./producers.ts";
 import { sleep } from "./runtime/process.ts";
@@ -36,6 +36,7 @@ export async function requireDeliveries(
     const listed = await Promise.all(groups.map((group) => group.listDeadLetters()));
     const waiting = model.readers.find((reader) => owed(reader).length > 0);
     if (waiting === undefined && listed.every(Boolean)) return;
+    for (const { decide } of world.features) await decide?.(world);
     if (scheduler.elapsedMs < endMs) continue;
     if (!listed.every(Boolean)) return model.fail("stuck", "the dead letters can't be listed");
     return model.neverGets(waiting!, owed(waiting!));

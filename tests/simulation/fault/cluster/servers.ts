@@ -5,6 +5,7 @@ import type { Operations } from "../../../../src/broker/operations.ts";
 import { amqpServers } from "../../../../src/cli/server/amqp.ts";
 import { grpcServers } from "../../../../src/cli/server/grpc.ts";
 import { mqttServers } from "../../../../src/cli/server/mqtt.ts";
+import type { BrokerSettings } from "../../../../src/config/broker_settings.ts";
 import { Controller } from "../../../../src/controller/controller.ts";
 import { startNameServer } from "../../../../src/namesrv/name_server.ts";
 import { RemotingClient } from "../../../../src/remoting/client.ts";
@@ -96,8 +97,8 @@ export class BrokerMachine extends Machine {
     this.files = this.newDisk();
   }
 
-  get isFlushSynchronous(): boolean {
-    return this.#allKeys.findLast((key) => key.startsWith("flushDiskType=")) === "flushDiskType=SYNC_FLUSH";
+  get settings(): BrokerSettings {
+    return this.#configuration.settings;
   }
 
   newDisk(): MemoryFiles {
@@ -132,8 +133,8 @@ export class BrokerMachine extends Machine {
     return this.files;
   }
 
-  get #allKeys(): string[] {
-    return [
+  get #configuration(): MemoryBrokerConfig {
+    return this.#config ??= memoryBrokerConfig([
       ...KEYS,
       ...this.world.has("cluster init") && this.world.servers.brokers.includes(this)
         ? []
@@ -144,12 +145,11 @@ export class BrokerMachine extends Machine {
       `brokerIP2=${this.ip}`,
       `namesrvAddr=${this.world.servers.nameServers}`,
       ...this.keys,
-    ];
+    ]);
   }
 
   async #run(process: Process): Promise<void> {
-    this.#config ??= memoryBrokerConfig(this.#allKeys);
-    const { settings, live, blackList } = this.#config;
+    const { settings, live, blackList } = this.#configuration;
     try {
       const broker = await startBroker({
         settings: () => settings,

@@ -82,7 +82,7 @@ class Ledger {
 
 export const deploys: Feature = {
   name: "deploys",
-  chance: 0,
+  chance: 0.2,
   async setUp(world) {
     await world.operator.define(`topic create ${TOPIC} --replace --yes --queues 2`);
     world.the(Ledger).start();

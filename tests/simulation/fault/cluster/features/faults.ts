@@ -31,7 +31,7 @@ function brokerFault(
 
 /** The generated flush mode relies on a second copy, so two members must not lose the same unflushed messages. */
 function survivesPowerCut(world: World, machine: BrokerMachine): boolean {
-  if (machine.isFlushSynchronous) return true;
+  if (machine.settings.flushDiskType === "SYNC_FLUSH") return true;
   return world.servers.membersOf(machine.set).every((other) =>
     other === machine || world.scheduler.elapsedMs > other.lastPowerCutMs + MAX_UNFLUSHED_MS
   );

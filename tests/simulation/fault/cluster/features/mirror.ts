@@ -17,6 +17,8 @@ import type { World } from "../world.ts";
 /** What a mirror prints is part of the story only with `--logs`. */
 const logger = getLogger(["rmq", "mirror"]);
 
+/** The reader of the whole target. Its group begins after the cutover. */
+export const INSPECTOR = "the target";
 const TARGET = "west-namesrv";
 const CONTEXTS_FILE = "/store/contexts.json";
 const SITES = `--from east --to west --contexts ${CONTEXTS_FILE}`;
@@ -103,7 +105,7 @@ async function moveGroups(world: World, random: SeededRandom): Promise<void> {
 /** Reads the target from its first message. */
 function inspectTarget(world: World): void {
   const { model } = world;
-  const reader = "the target";
+  const reader = INSPECTOR;
   const places = new Map<number, string>();
   model.subscribed(reader, { topic: TOPIC, startsAtFirst: true, isOrdered: true });
   const onMessages = ([{ body, storeHost, queueId, queueOffset }]: ReceivedMessage[]) => {

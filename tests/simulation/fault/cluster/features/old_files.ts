@@ -10,6 +10,7 @@ import { sleep } from "../runtime/process.ts";
 import { DELAY_LEVELS_MS, LOG_FILE_BYTES, LOG_RETENTION_HOURS } from "../servers.ts";
 import type { World } from "../world.ts";
 import { ANY_GROUP } from "./groups.ts";
+import { INSPECTOR } from "./mirror.ts";
 
 const FILLER_BYTES = 7000;
 const HOUR_MS = 3_600_000;
@@ -75,8 +76,10 @@ async function crowdDisks(world: World, random: SeededRandom, away: Group): Prom
   end();
 }
 
-function goesWithLog(world: World, { topic }: Message): boolean {
-  return !(topic === TOPIC && (world.has("long retention") || world.has("tiers")));
+/** @param hasGroup whether the brokers know a group that waits for the message */
+function goesWithLog(world: World, { topic }: Message, hasGroup = true): boolean {
+  const isKept = hasGroup && world.servers.brokers[0].settings.keepUntilConsumed;
+  return !(topic === TOPIC && (isKept || world.has("long retention") || world.has("tiers")));
 }
 
 /** The deletion must not hide what another reader has lost before. */
@@ -103,6 +106,12 @@ export function excuseDeletion(
   const covers = (message: Message) => dueMsOf(message) <= endMs && goesWithLog(world, message);
   model.beginExcuse({ allows: "loss", decision, covers }).end(durationMs);
   model.erasedDeadLetters(covers);
+  model.beginExcuse({
+    allows: "loss",
+    decision,
+    readers: [INSPECTOR],
+    covers: (message) => dueMsOf(message) <= endMs && goesWithLog(world, message, false),
+  }).end(durationMs);
 }
 
 /** Fills a log file behind the messages, because the file that is being written is never deleted. */
@@ -130,5 +139,10 @@ export const OLD_FILES: Feature[] = [
     keys: [`timerMaxDelaySec=${2 * LONG_DELAY_MS / 1000}`],
   },
   { name: "crowded disks", chance: 0, ...whileGroupIsAway(crowdDisks) },
-  { name: "forced deletion", chance: 0, excludes: ["cluster init"], keys: ["cleanFileForciblyEnable=true"] },
+  {
+    name: "forced deletion",
+    chance: 0.4,
+    excludes: ["cluster init"],
+    keys: ["cleanFileForciblyEnable=true"],
+  },
 ];

@@ -118,6 +118,11 @@ export const OPERATIONS: Feature[] = [
     0.1,
     (world) => changingQueues(world, () => world.operator.change(`topic update ${TOPIC} --queues 3`)),
   ),
+  operation(
+    "fewer queues",
+    0.1,
+    (world) => changingQueues(world, () => world.operator.change(`topic update ${TOPIC} --queues 1`)),
+  ),
   operation("short retention", 0.07, async (world, random) => {
     const { model, scheduler } = world;
     const update = `topic update ${TOPIC} --yes --retention`;
@@ -145,7 +150,9 @@ export const OPERATIONS: Feature[] = [
     while (!await group.listDeadLetters()) await sleep(2000);
     await operator.insist(`group delete ${group.name} --dlq --yes`, /no group|unknown group|does not exist/);
     await operator.insist(group.creation);
-    // Its consumers start at the first message, so they are owed all that the log still has.
+    const letters = new Set(group.readers.flatMap((reader) => model.deadLettersOf(reader)));
+    group.beginExcuse({ allows: "loss", decision: "deleted group", covers: ({ id }) => letters.has(id) })
+      .end();
     model.listedDeadLetters(group.readers, []);
     group.start();
   }),

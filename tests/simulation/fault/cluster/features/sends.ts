@@ -75,11 +75,38 @@ const transactions: Feature = {
   },
 };
 
+/** The producer's database is away through all checks. The operator has the broker ask again. */
+const abandonedTransactions: Feature = {
+  name: "abandoned transactions",
+  chance: 0.5,
+  needs: ["transactions"],
+  keys: ["transactionCheckMax=3"],
+  act(world, random) {
+    const producers = world.the(Producers);
+    const id = world.model.sent({ topic: TOPIC, isTransactional: true });
+    world.tell(`#${id}: a transaction whose producer can't decide for a long time`);
+    producers.decisions.set(id, "UNKNOWN");
+    world.work(producers.process, async () => {
+      const sent = await producers.producer.sendInTransaction(
+        { topic: TOPIC, body: bodyOf(id) },
+        () => "UNKNOWN",
+      ).catch(() => undefined);
+      await sleep(random.between(10_000, 25_000));
+      const isStored = sent?.result.status === "SEND_OK";
+      producers.decisions.set(id, isStored ? "COMMIT" : "ROLLBACK");
+      if (isStored) world.model.acknowledged(id);
+    });
+  },
+  decide: ({ operator }) => operator.change(`message decide ${TOPIC} --all --check --yes`),
+};
+
 export const SENDS: Feature[] = [
   { name: "long retention", chance: 0.3 },
+  { name: "keep until consumed", chance: 0.2, keys: ["keepUntilConsumed=true"] },
   topic,
   dedup,
   transactions,
+  abandonedTransactions,
   { name: "backlogs", chance: 0.15, act: sending("a backlog", 80, () => ({})) },
   { name: "hot keys", chance: 0.15, act: sending("one key", 60, () => ({ key: "red" })) },
   {

@@ -4,6 +4,7 @@ import { Cluster } from "../../../../../src/admin/cluster.ts";
 import { clusterHealth } from "../../../../../src/admin/checks/cluster_checks.ts";
 import { POLL_MS } from "../clients/grpc.ts";
 import type { Feature } from "../feature.ts";
+import type { Group } from "../group.ts";
 import type { Rule } from "../model/model.ts";
 import { connectionOf, Producers, TOPIC } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
@@ -51,7 +52,12 @@ function requireStates(world: World, id: number, states: readonly string[]): Pro
     if (messages.length !== 1) return `#${id} is found ${messages.length} times`;
     const shown: { group: string; state: string }[] = messages[0].whereabouts.groups;
     const stateOf = (name: string) => shown.find(({ group }) => group === name)?.state;
-    const wrong = world.groups.find(({ name }) => !states.includes(stateOf(name)!));
+    // A broker still prefetches for a JMS consumer that has just left.
+    const isPrefetched = ({ name, mode }: Group) =>
+      mode === "jms" && states.includes("waiting") && ["held", "retrying"].includes(stateOf(name)!);
+    const wrong = world.groups.find((group) =>
+      !states.includes(stateOf(group.name)!) && !isPrefetched(group)
+    );
     return wrong && `#${id} is ${stateOf(wrong.name)} for ${wrong.name}, not ${states.join(" or ")}`;
   });
 }
