@@ -95,12 +95,13 @@ export async function viewMessage(
   broker: AdminPeer,
   topic: string | undefined,
   physicalOffset: number,
+  onlyIfQueued?: true,
 ): Promise<ReceivedMessage | undefined> {
   const fields = viewMessageRequest.encode({
     offset: physicalOffset,
     topic,
     evenIfExpired: undefined,
-    onlyIfQueued: undefined,
+    onlyIfQueued,
   });
   const answer = await askFor(broker, ResponseCode.SYSTEM_ERROR, RequestCode.VIEW_MESSAGE_BY_ID, fields);
   return answer?.body ? messagesOf(answer.body)[0] : undefined;

@@ -12,7 +12,7 @@ import type { MessageRecord } from "../../protocol/message/record.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { writableQueueCount } from "../../protocol/topic_rules.ts";
 import { ask } from "../../requests/ask.ts";
-import { ALL_TIME, findMessages } from "../../requests/messages.ts";
+import { ALL_TIME, findMessages, type MessageQuery, viewMessage } from "../../requests/messages.ts";
 import type { Broker, Cluster } from "../cluster.ts";
 import { type Resendable, resendablesOf, StillWaiting } from "./resendable.ts";
 
@@ -28,7 +28,7 @@ export interface ResendChoice {
   readonly topic?: string | undefined;
   /** The only set that is searched and sent to. */
   readonly broker?: string | undefined;
-  /** Store times. With `fromMs`, messages that the cluster once had are resent too, if they have expired there. */
+  /** Store times. With `fromMs`, messages that the cluster once had are resent too, if they are gone there. */
   readonly fromMs?: number | undefined;
   readonly toMs?: number | undefined;
   /** The cluster is known to have had the log up to here. */
@@ -145,7 +145,7 @@ export class StoredResend {
     );
     const found = await Promise.all(
       this.#masters.map(async (master) =>
-        (await Promise.all(queries.map((query) => findMessages(master, query)))).flat()
+        (await Promise.all(queries.map((query) => this.#findAt(master, query)))).flat()
       ),
     );
     const sharer = this.#masters.find((_, index) =>
@@ -155,6 +155,16 @@ export class StoredResend {
     );
     this.#ownSet ??= sharer?.name;
     return { bodies: found.flat().map(({ body }) => body), isShared: sharer !== undefined };
+  }
+
+  async #findAt(master: Broker, query: MessageQuery) {
+    const found = await findMessages(master, query);
+    if (this.#choice.fromMs === undefined) return found;
+    // The index still has the messages of a deleted topic.
+    const queued = await Promise.all(
+      found.map((one) => viewMessage(master, one.topic, one.physicalOffset, true)),
+    );
+    return queued.filter((one) => one !== undefined);
   }
 
   async #send(

@@ -170,3 +170,18 @@ test(
       assert.deepEqual(await scene.bodies(), ["shared", "sound"]);
     }),
 );
+
+test(
+  "--from brings back the messages of a topic that was deleted and created again",
+  PATIENT,
+  () =>
+    withLoneMaster(async (scene) => {
+      await scene.failOver();
+      await scene.rmq.ok("topic", "delete", "T", "--yes");
+      await scene.rmq.ok("topic", "create", "T");
+      assert.deepEqual(await scene.resend(), []);
+      assert.equal((await scene.resend(undefined, "--from", "2020-01-01")).length, 1);
+      assert.deepEqual(await scene.resend(undefined, "--from", "2020-01-01"), []);
+      assert.deepEqual(await scene.bodies(), ["shared"]);
+    }),
+);
