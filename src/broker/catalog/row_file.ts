@@ -6,7 +6,7 @@ import { asText, asTextMap, storedTable } from "../../protocol/bodies/json_field
 import { JournaledFile, type TablePlace } from "../state/journaled_file.ts";
 import type { TableFormat } from "../state/table_changes.ts";
 
-const FORMAT: TableFormat<Row> = {
+export const CATALOG_FORMAT: TableFormat<Row> = {
   name: "catalog",
   rows: "rows",
   fromJson: (object) => ({
@@ -27,7 +27,7 @@ export class RowFile implements Rows {
   /** @throws ConfigFileError */
   constructor(place: TablePlace) {
     this.#place = place;
-    this.#file = new JournaledFile(place, FORMAT, {
+    this.#file = new JournaledFile(place, CATALOG_FORMAT, {
       rowCount: () => this.tree.size,
       dataVersion: () => this.#dataVersion,
       toJson: () => ({

@@ -2,12 +2,15 @@
 /** Brings the tables of a backup up to a later moment, using those of the backup after that moment. */
 import { rmSync } from "node:fs";
 import { basename, join } from "node:path";
+import { topicKey } from "../../broker/catalog/definitions.ts";
+import { CATALOG_FORMAT } from "../../broker/catalog/row_file.ts";
 import { encodeChange, type TableFormat } from "../../broker/state/table_changes.ts";
 import { TableJournal } from "../../broker/state/table_journal.ts";
 import { GROUPS_FORMAT } from "../../broker/groups/groups_format.ts";
 import { jsonOf, NO_OFFSET, tableOf } from "../../broker/offsets/offset_table.ts";
 import { TOPICS_FORMAT } from "../../broker/topics/topics_file.ts";
 import { DataVersion } from "../../protocol/bodies/data_version.ts";
+import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import { diskFiles as files } from "../../store/files/disk_files.ts";
@@ -41,8 +44,9 @@ export function advanceTables(directory: string, later: string, logEnd: number):
       files.syncDirectory(parent);
     }
   }
-  addRows(TOPICS_FORMAT, directory, later, gone);
+  addRows(TOPICS_FORMAT, directory, later, gone, unlisted);
   addRows(GROUPS_FORMAT, directory, later, new Set());
+  addRows(CATALOG_FORMAT, directory, later, new Set([...gone].map(topicKey)));
 
   const offsets = tableOf(ours.consumerOffsets.filter(({ topic }) => !gone.has(topic)));
   for (const { group, topic, queueId } of theirs.consumerOffsets) {
@@ -57,18 +61,28 @@ export function advanceTables(directory: string, later: string, logEnd: number):
   files.replace(join(directory, "config", basename(theirs.consumerOffsetFile)), encodeJson(table));
 }
 
+/**
+ * The catalog may be recovered from a set whose backups end before this topic's creation. A topic with an id but no
+ * row would be closed as deleted; one without an id stays open, and takes that of its row if there is one.
+ */
+function unlisted(config: TopicConfig): TopicConfig {
+  const { catalogId: _, ...withoutId } = config;
+  return config.closedPerm === undefined ? withoutId : config;
+}
+
 /** Appends the change to the table's journal, which the broker replays when it starts. */
 function addRows<Row>(
   format: TableFormat<Row>,
   directory: string,
   later: string,
   deleted: ReadonlySet<string>,
+  adapt = (row: Row) => row,
 ): void {
   const [ours, theirs] = [directory, later].map((path) => readJournaled(diskReader(), path, format));
   if (theirs === undefined) return;
   const changed = [...theirs.table].filter(([name]) => !ours?.table.has(name) || deleted.has(name)).map((
     [, row],
-  ) => row);
+  ) => adapt(row));
   const gone = [...deleted].filter((name) => !theirs.table.has(name));
   if (changed.length + gone.length === 0) return;
   const from = ours?.dataVersion ?? DataVersion.fromJson(undefined);

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A recovery replaces copies that have changes of their own: it must hold, and those changes must be told. */
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { ResponseCode } from "../../../src/protocol/response_code.ts";
+import { Rmq } from "../cli/admin/rmq.ts";
 import { eventually } from "../../harness/until.ts";
 import { type CatalogCluster, catalogTest } from "./cluster.ts";
 
@@ -136,3 +137,39 @@ catalogTest("the preview of a recovery names what is lost, whichever counter is 
   assert.match(await warningFor("broker-a"), /warning: .*broker-b.*\n {2}user alice: deleted\n/);
   assert.doesNotMatch(await warningFor("broker-b"), /warning/);
 });
+
+for (const isHomeLater of [true, false]) {
+  const backups = isHomeLater ? "all sets have" : "only its own set has";
+  catalogTest(
+    `a restore to a time keeps a topic that is new since the last backup, if ${backups} a later one`,
+    async (cluster) => {
+      const { a, b, rmq } = cluster;
+      const local = new Rmq("");
+      const backUp = async (members: readonly typeof a[]) => {
+        for (const { store } of members) {
+          mkdirSync(`${store}.backups`, { recursive: true });
+          await local.ok("store", "backup", store, `${store}.backups`);
+        }
+      };
+      await cluster.settled();
+      await backUp([a, b]);
+      await rmq.ok("topic", "create", "orders");
+      await rmq.ok("group", "create", "billing");
+      await cluster.settled();
+      for (const member of [a, b]) assert.equal((await cluster.send(member, "orders", "paid")).code, SUCCESS);
+      const momentMs = Date.now();
+      await Promise.all([a.stop(), b.stop()]);
+      await backUp(isHomeLater ? [a, b] : [b]);
+      for (const member of [a, b]) {
+        member.loseStore();
+        await local.ok("store", "restore", `${member.store}.backups`, member.store, "--to", `@${momentMs}`);
+        await cluster.start(member);
+      }
+      await cluster.registered();
+      await recoverFromHome(cluster);
+      const { code, fields } = await cluster.send(b, "orders", "shipped");
+      assert.deepEqual([code, fields?.queueOffset], [SUCCESS, "1"]);
+      if (isHomeLater) await rmq.ok("group", "show", "billing");
+    },
+  );
+}
