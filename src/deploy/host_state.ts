@@ -34,6 +34,8 @@ export interface HostState {
   readonly etcd: { readonly path: string; readonly digest: string; readonly version: string } | undefined;
   readonly hasEtcdData: boolean;
   readonly lacksBackupLocation: boolean;
+  /** Set if the directory for backups is on the root file system, as a mount point is before it is mounted. */
+  readonly localBackups?: "empty" | "used";
   readonly listeningPorts: readonly number[];
   /** The contents of the cluster's configuration files and units, by name. */
   readonly files: Readonly<Record<HostFile["place"], ReadonlyMap<string, string>>>;
@@ -115,6 +117,8 @@ export async function inspect(ssh: Ssh, site: Site, host: string): Promise<HostS
     etcd: version ? { version, path: all("etcd-path")[0], digest: all("etcd-digest")[0] } : undefined,
     hasEtcdData: all("has").includes("etcd-data"),
     lacksBackupLocation: all("lacks").includes("backup-location"),
+    ...all("has").includes("local-backup-location") &&
+      { localBackups: all("has").includes("backups") ? "used" : "empty" },
     listeningPorts: all("port").map((hex) => parseInt(hex, 16)),
     files: { config: filesIn(output, "config"), systemd: filesIn(output, "systemd") },
     running: all("active"),
@@ -125,6 +129,15 @@ export async function inspect(ssh: Ssh, site: Site, host: string): Promise<HostS
     withForeignStore: all("foreign"),
     withPartialStore: all("partial"),
   };
+}
+
+function backupInspection(location: string): string[] {
+  return [
+    sh`[ -d ${location} ] || echo lacks backup-location`,
+    // The listing comes first, because it triggers an automount.
+    sh`if [ -n "$(ls ${location} 2>/dev/null)" ]; then echo has backups; fi`,
+    sh`if [ "$(findmnt -n -o TARGET -T ${location} 2>/dev/null)" = / ]; then echo has local-backup-location; fi`,
+  ];
 }
 
 function inspection(site: Site, host: string): string[] {
@@ -141,7 +154,7 @@ function inspection(site: Site, host: string): string[] {
     sh`if [ -d ${posix.join(data, "etcd/member/wal")} ]; then echo has etcd-data; fi`,
     sh`digest rmq-digest ${EXECUTABLE}`,
     sh`${EXECUTABLE} --version 2>/dev/null | grep '^rmq ' || true`,
-    ...backup?.location.startsWith("/") ? [sh`[ -d ${backup.location} ] || echo lacks backup-location`] : [],
+    ...backup?.location.startsWith("/") ? backupInspection(backup.location) : [],
     sh`cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | sed -n 's/^ *[0-9]*: [^:]*:\(....\) [^ ]* 0A .*/port \1/p'`,
     ...listConfiguration(config),
     sh`for file in ${`${UNITS}/rmq-${name}.`}*; do show systemd "$file"; done`,

@@ -41,6 +41,9 @@ export function* hostProblems(
   if (state.lacksBackupLocation && serversOn(site, host).some(({ set }) => set)) {
     yield `${backup!.location} (backup.location) is not a directory on this host. Mount it on every host.`;
   }
+  // A cluster that already keeps its backups there must stay deployable; `rmq cluster backup` warns of it.
+  const isHabit = [...survey.states.values()].some(({ localBackups }) => localBackups === "used");
+  if (!isHabit) yield* localBackupProblem(site, host, state);
   // The other hosts vouch for what has changed while this one was away.
   const latest = latestRevision(survey);
   if (latest?.hosts.includes(host) && (revisionIn(state.files.config)?.number ?? 0) < latest.number) return;
@@ -119,4 +122,17 @@ export function stakesOf({ description }: Site, lost: readonly string[]): string
     return `${name} keeps what is on ${left.join(" and ")}. If that was out of sync, the set loses the ` +
       "messages that were acknowledged since.";
   });
+}
+
+/** Backups on a host's own disk are lost with it, and no other host can restore them. */
+export function* localBackupProblem(
+  site: Site,
+  host: string,
+  { localBackups }: HostState,
+): Generator<string> {
+  const { backup, hosts } = site.description;
+  if (localBackups === undefined || hosts.length === 1 || !serversOn(site, host).some(({ set }) => set)) {
+    return;
+  }
+  yield `${backup!.location} (backup.location) is on this host's own disk. Mount it on every host.`;
 }

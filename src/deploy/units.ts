@@ -150,9 +150,10 @@ Group=${ACCOUNT}
 Nice=10
 ${sandbox([site.directories(host).data, ...access.isDirectory ? [access.location] : []])}
 `;
+  // OnActiveSec would begin anew with every `systemctl daemon-reload`.
   const timer = `${head}
 [Timer]
-OnActiveSec=${seconds}
+OnBootSec=${seconds}
 OnUnitInactiveSec=${seconds}
 AccuracySec=1
 

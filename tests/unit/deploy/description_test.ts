@@ -182,17 +182,19 @@ test("every member of a set with failover takes backups, and of a classic set th
   const linesWith = (backup: object) => {
     const site = siteWith({ backup });
     const units = Object.values(backupUnitsOf(site, serversOn(site, "a")[2])).join("");
-    return linesOf(units, "Environment|ExecStart|ReadWritePaths|OnUnitInactiveSec");
+    return linesOf(units, "Environment|ExecStart|ReadWritePaths|OnActiveSec|OnBootSec|OnUnitInactiveSec");
   };
   assert.deepEqual(linesWith({ location: "/backups//" }), [
     "Environment=",
     "ExecStart=/usr/local/bin/rmq store backup /var/lib/rmq/prod/broker-a /backups/broker-a --keep 14d",
     "ReadWritePaths=/var/lib/rmq/prod /backups/broker-a",
+    "OnBootSec=300",
     "OnUnitInactiveSec=300",
   ]);
   assert.deepEqual(linesWith({ ...S3, region: "eu", every: "1h" })!.toSpliced(1, 1), [
     'Environment="AWS_ENDPOINT_URL=https://s3.example" "AWS_REGION=eu" "AWS_SHARED_CREDENTIALS_FILE=/etc/rmq/prod/backup.credentials"',
     "ReadWritePaths=/var/lib/rmq/prod",
+    "OnBootSec=3600",
     "OnUnitInactiveSec=3600",
   ]);
 });

@@ -47,6 +47,7 @@ stat() { cat "$4/owner"; }
 journalctl() { echo "its last words"; }
 etcd() { echo "etcd Version: 3.5.9"; }
 nproc() { echo 6; }
+findmnt() { [ -d "$5" ] && echo /; }
 sync() { :; }`;
 
 class Root {
@@ -333,6 +334,7 @@ onHost("an inspection finds the programs, files, servers and stores of a host", 
     rmq: { digest, build: { version: "0.3.0", commit: "abc" } },
     hasEtcdData: true,
     lacksBackupLocation: false,
+    localBackups: "used",
     files: {
       config: new Map([["my file", "é\n"], ["mark", ""]]),
       systemd: new Map([[unitOf("etcd"), "unit"]]),

@@ -372,6 +372,9 @@ withCluster("every problem of every host is named at once", async (folder, surve
     (await problemsWith({ b: { lacksBackupLocation: true } })).join(),
     /^b: \/backups .* is not a directory on this host/,
   );
+  const unmounted = { b: { localBackups: "empty" } } as const;
+  assert.match((await problemsWith(unmounted)).join(), /^b: \/backups .* is on this host's own disk/);
+  await plan(folder, changed(survey, { ...unmounted, a: { localBackups: "used" } }));
   folder.edit("sets.0.port", 20911);
   assert.match((await problemsWith({}))[0], /^a: it was deployed with "broker-a on port 10911"/);
   await plan(folder, survey, { isReleased: (line) => line.startsWith("broker-a") });

@@ -10,6 +10,7 @@ import { finalCheck } from "./final_check.ts";
 import type { Fleet } from "../../../deploy/fleet.ts";
 import { isDeployed, type Survey } from "../../../deploy/host_state.ts";
 import { noteFinished, noteUnfinished, resume } from "../../../deploy/journal.ts";
+import { localBackupProblem } from "../../../deploy/refusals.ts";
 import { rolloutOn } from "../../../deploy/rollout.ts";
 import { type Server, serversOf, titleOf } from "../../../deploy/servers.ts";
 import { backUpSet } from "../../../deploy/set_backup.ts";
@@ -51,6 +52,11 @@ export const backupCommand = adminCommand({
       }
       const survey = await surveyCurrent(fleet, described);
       const brokers = serversOf(site).filter(({ set, host }) => set && survey.states.has(host));
+      for (const [host, state] of survey.states) {
+        for (const problem of localBackupProblem(site, host, state)) {
+          surroundings.complain(`${host}: ${problem}\n`);
+        }
+      }
       const problems: string[] = [];
       for (const broker of brokers) {
         if (broker.name === newLog || !await fleet.host(site, broker.host).hasFailedBackup(broker)) continue;
