@@ -235,6 +235,19 @@ groups:
         annotations:
           summary: "{{ $labels.consumer_group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}, more than 80 % of the retention"
           description: "Its oldest messages will be deleted unread. Raise fileReservedTime with rmq broker config set until it has caught up."
+      - alert: RmqBacklogKept
+        expr: sum by (cluster, consumer_group, topic) (rmq_kept_bytes{overdue="true"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanize1024 }}B of old messages in {{ $labels.topic }} wait for {{ or $labels.consumer_group \"a reader\" }}"
+          description: "They stay on the disk until they are consumed. rmq doctor says how to give them up."
+      - alert: RmqBacklogsFillDisk
+        expr: rmq_kept_disk_full_seconds < 86400
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Unconsumed messages fill the disk of {{ $labels.node_id }} in {{ $value | humanizeDuration }}"
+          description: "Sends are then rejected. rmq doctor names the largest backlog; consume it, add space, or run rmq topic purge."
       - alert: RmqMessagesDeletedUnread
         # Fires for a day after the last loss, or until the group is deleted.
         expr: max by (cluster, consumer_group, topic, symptom) (rmq_consumer_symptom{symptom=~"expired|deletedForSpace"})

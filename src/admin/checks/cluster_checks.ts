@@ -11,6 +11,7 @@ import { AllFailedError, type Broker, type Cluster } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { consumerChecks } from "./consumer_checks.ts";
 import { memberChecks } from "./member_checks.ts";
+import { keepChecks } from "./keep_checks.ts";
 import { mirrorChecks } from "./mirror_checks.ts";
 import { missingOf } from "../missing_brokers.ts";
 import { byName } from "../names.ts";
@@ -66,6 +67,7 @@ async function check(cluster: Cluster, options: CheckOptions, checksGroups: bool
       ...versionChecks(reports.answers, builds),
       ...agreementChecks(reports.answers),
       ...await drainChecks(cluster, registered),
+      ...checksGroups ? keepChecks(reports.answers) : [],
       ...checksGroups ? await mirrorChecks(reports.answers) : [],
       ...checksGroups ? await sendChecks(cluster, reports.answers) : [],
       ...checksGroups ? await consumerChecks(cluster, reports.answers) : [],

@@ -2,6 +2,7 @@
 /** What the cluster checks can find. Codes and the names of values are stable. */
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
 import { catalog, type Finding } from "./findings.ts";
+import { KEEP_KINDS } from "./keep_findings.ts";
 import { MEMBER_KINDS } from "./member_findings.ts";
 import { MIRROR_KINDS } from "./mirror_findings.ts";
 import { SEND_KINDS } from "./send_findings.ts";
@@ -34,6 +35,7 @@ const KINDS = {
   ...CONSUMER_KINDS,
   ...SEND_KINDS,
   ...MIRROR_KINDS,
+  ...KEEP_KINDS,
   checksNarrowed: {
     state: "ok",
     subject: ["your rights", "你的权限"],

@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The results of health checks, as codes with values that can be told in English and Chinese. */
 import { rmqCommand } from "../../base/text/command_line.ts";
+import { formatBytes } from "../../base/text/format_bytes.ts";
 import { durationTexts } from "../duration_texts.ts";
 
 export type Language = "en" | "zh";
 export type FindingState = "ok" | "warning" | "problem";
 
 /**
- * `{name}` stands for a value, `{name:time}` for one in ms, `{name:count}` for one with separators, and
- * `{name|one|many}` for the word that goes with that number. Values in a command, which stands in backticks,
- * are quoted for a shell.
+ * `{name}` stands for a value, `{name:time}` for one in ms, `{name:count}` for one with separators, `{name:size}`
+ * for bytes, and `{name|one|many}` for the word that goes with that number. Values in a command, which stands in
+ * backticks, are quoted for a shell.
  */
 export type Texts = readonly [en: string, zh: string];
 
@@ -68,7 +69,7 @@ export function catalog<const Kinds extends Record<string, FindingKind>>(kinds: 
   };
 }
 
-const PLACEHOLDER = /`rmq ([^`]*)`|\{(\w+)(?::(time|count)|\|(.*?)\|(.*?))?\}/g;
+const PLACEHOLDER = /`rmq ([^`]*)`|\{(\w+)(?::(time|count|size)|\|(.*?)\|(.*?))?\}/g;
 
 function filledCommand(command: string, values: Values): string {
   const names = Array.from(command.matchAll(/\{(\w+)\}/g), ([, name]) => name);
@@ -81,6 +82,7 @@ export function fillIn([en, zh]: Texts, language: Language, values: Values = {})
     if (command !== undefined) return `\`${filledCommand(command, values)}\``;
     const value = values[name];
     if (format === "time") return durationTexts(Number(value))[language === "zh" ? 1 : 0];
+    if (format === "size") return formatBytes(Number(value));
     if (format === "count") return value.toLocaleString("en");
     if (one === undefined) return String(value);
     return value === 1 ? one : many;

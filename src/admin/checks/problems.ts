@@ -2,6 +2,7 @@
 /** Joins the findings that one fault causes, so that the console and `rmq top` show each problem once. */
 import type { ClusterFinding } from "./cluster_findings.ts";
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
+import { KEEP_GROUP_KINDS, KEEP_TOPIC_KINDS } from "./keep_findings.ts";
 import { TOPIC_KINDS } from "./send_findings.ts";
 
 type Code = ClusterFinding["code"];
@@ -21,6 +22,7 @@ const OF_A_SET: readonly Code[] = [
   "brokerUnreachable",
   "brokerTlsFailed",
   "sendsRejectedForSpace",
+  "keptFilledDisk",
   "brokerDiskFailed",
   "brokerDiskHangs",
   "slaveDetached",
@@ -28,9 +30,12 @@ const OF_A_SET: readonly Code[] = [
   "setWithoutSpare",
   "slavesConnecting",
 ];
-const OF_A_GROUP = [...Object.keys(CONSUMER_KINDS) as Code[], "groupAtPendingLimit"]
+const OF_A_GROUP = [
+  ...Object.keys({ ...CONSUMER_KINDS, ...KEEP_GROUP_KINDS }) as Code[],
+  "groupAtPendingLimit",
+]
   .filter((code) => code !== "sessionsMissed");
-const OF_A_TOPIC = Object.keys(TOPIC_KINDS);
+const OF_A_TOPIC = Object.keys({ ...TOPIC_KINDS, ...KEEP_TOPIC_KINDS });
 /** All servers that use the same thing report its failure. */
 const SHARED: readonly Code[] = [
   "controllerUnusable",

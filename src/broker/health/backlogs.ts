@@ -6,6 +6,9 @@ import { lagOf, type Position } from "../diagnostics/positions.ts";
 import { NO_OFFSET } from "../offsets/offset_table.ts";
 import { type GroupTopic, reportedTopic } from "./group_queues.ts";
 
+/** The part of the retention after which a backlog is in danger. */
+export const NEAR_EXPIRY = 0.8;
+
 /** The backlog of one queue, or of all queues of a topic. */
 export interface Backlog extends GroupTopic {
   readonly lag: number;

@@ -35,8 +35,9 @@ import {
 import type { Deliveries } from "../stats/outcomes.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import { isCompacted } from "../topics/compaction.ts";
-import { type Backlog, backlogAt, joined } from "./backlogs.ts";
+import { type Backlog, backlogAt, joined, NEAR_EXPIRY } from "./backlogs.ts";
 import { keyOf, watchedGroups } from "./group_queues.ts";
+import type { KeptWatch } from "./kept_watch.ts";
 import type { ProxyWatch, WatchedProxy } from "./proxy_watch.ts";
 import { type Counts, failedPercent, Streak } from "./streak.ts";
 import type { TopicWatch } from "./topic_watch.ts";
@@ -49,8 +50,6 @@ const PAUSE_PER_WORK = 100;
 const MAX_ASKED_WORK_MS = 300;
 /** Well below the timeout of tools, which would take the broker for frozen. */
 const MAX_ASKED_WAIT_MS = 1500;
-/** The part of the retention after which a backlog is in danger. */
-const NEAR_EXPIRY = 0.8;
 /** A filter is suspect once it has let none of this many messages pass. */
 const UNMATCHED_MESSAGES = 1000;
 const RECENT_DEATH_MS = 3_600_000;
@@ -66,6 +65,7 @@ export interface GroupWatchOptions extends PositionSources {
   readonly isCopy: () => boolean;
   /** Further checks that share each scan and its time budget. */
   readonly topicWatch: TopicWatch;
+  readonly keptWatch: KeptWatch;
   readonly proxyWatch: ProxyWatch;
 }
 
@@ -216,6 +216,7 @@ export class GroupWatch {
       symptoms.push(...this.#deadLetterSymptoms(group));
       yield;
     }
+    yield* this.#options.keptWatch.steps();
   }
 
   *#backlogSymptoms(

@@ -11,6 +11,7 @@ import {
   type SymptomKind,
   type TopicSymptom,
 } from "../../protocol/bodies/broker_health.ts";
+import type { KeptMessages } from "../../protocol/bodies/kept_messages.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
 import { silenceOf } from "../../protocol/expectations.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
@@ -33,6 +34,7 @@ import type { Statistics } from "../stats/statistics.ts";
 import { defaultRetentionMs } from "../retention/rules.ts";
 import { DeletedUnread } from "./deleted_unread.ts";
 import { GroupWatch } from "./group_watch.ts";
+import { KeptWatch } from "./kept_watch.ts";
 import { obstacleOf, type ObstacleSources } from "./obstacle.ts";
 import { ProxyWatch } from "./proxy_watch.ts";
 import { TopicWatch } from "./topic_watch.ts";
@@ -71,6 +73,7 @@ const AGREED_IN_SET = [
   "allAckInSyncStateSet",
   "flushDiskType",
   "fileReservedTime",
+  "keepUntilConsumed",
 ];
 
 export interface HealthParts extends BrokerContext, PositionSources, ObstacleSources {
@@ -88,6 +91,7 @@ export interface HealthParts extends BrokerContext, PositionSources, ObstacleSou
 export class Health {
   readonly groups: GroupWatch;
   readonly deleted: DeletedUnread;
+  readonly #kept: KeptWatch;
   readonly #parts: HealthParts;
   readonly #aside: AsideStores;
 
@@ -111,6 +115,7 @@ export class Health {
       isCopy,
     });
     onStop(() => this.deleted.stop());
+    this.#kept = new KeptWatch(parts.diagnostics, files);
     this.groups = new GroupWatch({
       clock,
       diagnostics: parts.diagnostics,
@@ -132,14 +137,18 @@ export class Health {
         statistics: parts.statistics,
         refusesAll: () => this.obstacle !== undefined || !isWritable(settings().brokerPermission),
       }),
+      keptWatch: this.#kept,
       proxyWatch: new ProxyWatch({
         clock,
         settings,
         clients: parts.clients,
         proxies: () => connectedProxies(parts),
       }),
-      retentionMs: (topic = "") =>
-        parts.store.retention.rules.keptMsOf(topic) ?? this.retentionMs ?? Infinity,
+      retentionMs: (topic = "") => {
+        const { rules, keep } = parts.store.retention;
+        return (keep.keeps(topic) ? rules.msOf(topic) : rules.keptMsOf(topic) ?? this.retentionMs) ??
+          Infinity;
+      },
     });
     onStop(() => this.groups.stop());
   }
@@ -163,6 +172,17 @@ export class Health {
   get retentionMs(): number | undefined {
     const ms = defaultRetentionMs(this.#parts.settings());
     return Number.isFinite(ms) ? ms : undefined;
+  }
+
+  /** As of the last scan. A backlog whose group is silenced is not overdue, but still fills the disk. */
+  kept(): KeptMessages {
+    const { backlogs, fullInMs } = this.#kept.latest;
+    return {
+      backlogs: backlogs.map((one) =>
+        this.#silencedGroup({ ...one, kind: "late" }) ? { ...one, isOverdue: false } : one
+      ),
+      fullInMs,
+    };
   }
 
   /** The symptoms that the last scan found, without the silenced ones. */
@@ -239,7 +259,17 @@ export class Health {
       byGroup(this.symptoms().filter((one) => isShown(one, visibility))).sort((a, b) => b.count - a.count),
       ({ kind }) => kind,
     );
+    const { backlogs, fullInMs } = this.kept();
+    const shownBacklogs = backlogs
+      .filter(({ topic, group }) =>
+        group === "" ? visibility.showsTopic(topic) : visibility.showsGroup(group)
+      )
+      .filter(({ isOverdue }, index) => isOverdue || index === 0);
     const shown = {
+      kept: {
+        backlogs: shownBacklogs.slice(0, MAX_SYMPTOMS_PER_KIND),
+        fullInMs: visibility.isWhole ? fullInMs : undefined,
+      },
       obstacle: this.obstacle,
       retentionMs: this.retentionMs,
       symptoms: [...byKind.values()].flatMap((some) => some.slice(0, MAX_SYMPTOMS_PER_KIND)),

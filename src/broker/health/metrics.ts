@@ -59,6 +59,19 @@ function brokerFamilies(health: Health, parts: HealthParts): Family[] {
       return logHold === undefined ? [] : [{ labels: { holder: logHold.holder }, value: 1 }];
     }),
     gauge("rmq_retention_seconds", "How long messages are kept", () => (health.retentionMs ?? NaN) / 1000),
+    gauges(
+      "rmq_kept_bytes",
+      "Estimated size of a backlog that is kept until consumed; overdue from 80 % of the broker's retention",
+      () =>
+        health.kept().backlogs.map(({ group: consumer_group, topic, isOverdue, bytes }) => (
+          { labels: { consumer_group, topic, overdue: String(isOverdue) }, value: bytes }
+        )),
+    ),
+    gauge(
+      "rmq_kept_disk_full_seconds",
+      "Time until sends are rejected, if the backlogs that are kept until consumed go on growing",
+      () => Math.ceil((health.kept().fullInMs ?? NaN) / 1000),
+    ),
     gauge("rmq_name_servers", "Name servers in namesrvAddr", () => registration.nameServers.length),
     gauge(
       "rmq_name_servers_registered",

@@ -5,19 +5,9 @@ import { printable } from "../../base/text/printable.ts";
 
 export { formatTime };
 
-const UNITS = ["bytes", "KiB", "MiB", "GiB", "TiB"];
+export { formatBytes } from "../../base/text/format_bytes.ts";
 
 const LINE_CHARS = 110;
-
-export function formatBytes(bytes: number): string {
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < UNITS.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  return `${unit === 0 ? value : value.toFixed(value < 10 ? 1 : 0)} ${UNITS[unit]}`;
-}
 
 /** `1 topic`, `2 topics`. */
 export function counted(count: number, one: string, many = `${one}s`): string {

@@ -168,8 +168,8 @@ function clean(view: View): Change {
         warnings: [
           cleaning.what === "log" &&
           t(
-            "Messages older than fileReservedTime are deleted, consumed or not.",
-            "早于 fileReservedTime 的消息无论是否已消费都会被删除。",
+            "Messages older than fileReservedTime are deleted, unless they are kept until consumed.",
+            "早于 fileReservedTime 的消息会被删除，保留至消费完毕的除外。",
           ),
         ],
         nameToType: name,

@@ -6,12 +6,15 @@ import type { Cluster } from "../../admin/cluster.ts";
 import { behindMs, lagOf } from "../../admin/groups/group_facts.ts";
 import { mqttSubscriberCount } from "../../admin/mqtt.ts";
 import { permsOf } from "../../admin/topics/topic_facts.ts";
+import { topicStorage } from "../../admin/topics/topic_storage.ts";
+import type { TopicStorage } from "../../protocol/bodies/topic_storage.ts";
 import { boundTopicOf } from "../../protocol/lite.ts";
+import { RESERVE_TIME } from "../../protocol/retention.ts";
 import { MessageFilter, messageList, newRowsOf } from "../messages/list.tsx";
 import { backlogOf } from "../observe/groups.ts";
 import { sum } from "../observe/history.ts";
 import type { QueueState, TopicState } from "../observe/topics.ts";
-import { compact, count, plural, UNKNOWN } from "../text/numbers.ts";
+import { compact, count, plural, size, UNKNOWN } from "../text/numbers.ts";
 import { Chart } from "../ui/chart.tsx";
 import { Actions, Empty, heatOf, Link, Section, Title } from "../ui/elements.tsx";
 import { live, once, type Screen } from "../ui/screen.tsx";
@@ -25,14 +28,17 @@ const MAX_GROUPS = 20;
 const MAX_NUMBERED_QUEUES = 32;
 const MAX_QUEUES = 256;
 /** A frozen broker must not hold up the page. */
-const MQTT_TIMEOUT_MS = 500;
+const BROKER_TIMEOUT_MS = 500;
 
 export async function topicScreen(view: View): Promise<Screen> {
   const topic = await observed(view, topicOf);
   return {
     title: topic.name,
     blocks: [
-      live(() => head(view, topicOf(view))),
+      live(async (cluster) => {
+        const current = topicOf(view);
+        return head(view, current, await topicStorage(brokersOf(cluster, current), current.name));
+      }),
       live(() => {
         const trouble = topicTrouble(view, topic.name);
         return trouble && <TroubleNotice {...trouble} />;
@@ -54,7 +60,11 @@ function waitingText({ t }: View, { extras: { scheduled, undecided } }: TopicSta
   );
 }
 
-function head(view: View, { name, configs, messageType, stored, extras, lastMessageMs }: TopicState) {
+function head(
+  view: View,
+  { name, configs, messageType, stored, extras, lastMessageMs }: TopicState,
+  storage: TopicStorage | undefined,
+) {
   const { t, w, ago } = view;
   const queues = sum(configs, ([, config]) => config.readQueueNums);
   const links = [
@@ -75,6 +85,7 @@ function head(view: View, { name, configs, messageType, stored, extras, lastMess
       `${configs.length} 个 Broker，${queues} 个队列`,
     ),
     t(`${count(stored)} stored`, `存量 ${count(stored)}`),
+    ...storage ? storageFacts(view, storage, configs[0][1].attributes.has(RESERVE_TIME)) : [],
     ...summaries.map((summary) => t(...summary)),
     ...lastMessageMs > 0 ? [t(`last message ${ago(lastMessageMs)}`, `最近消息 ${ago(lastMessageMs)}`)] : [],
   ];
@@ -93,12 +104,30 @@ function head(view: View, { name, configs, messageType, stored, extras, lastMess
   );
 }
 
+/** A topic's own retention is among the summaries of its settings. */
+function storageFacts(
+  { t, duration }: View,
+  { bytes, retentionMs, isKeptUntilConsumed }: TopicStorage,
+  hasOwnRetention: boolean,
+): string[] {
+  const facts = bytes > 0 ? [t(`about ${size(bytes)}`, `约 ${size(bytes)}`)] : [];
+  if (hasOwnRetention) return facts;
+  if (retentionMs === undefined) return [...facts, t("kept forever", "永久保留")];
+  const time = duration(retentionMs);
+  return [
+    ...facts,
+    isKeptUntilConsumed
+      ? t(`kept for ${time} and until consumed`, `保留 ${time}且至消费完毕`)
+      : t(`kept for ${time}`, `保留 ${time}`),
+  ];
+}
+
+function brokersOf(cluster: Cluster, { configs }: TopicState) {
+  return configs.map(([{ address }]) => ({ ...cluster.at(address), timeoutMs: BROKER_TIMEOUT_MS }));
+}
+
 async function figures(view: View, cluster: Cluster, topic: TopicState) {
-  const brokers = topic.configs.map(([{ address }]) => ({
-    ...cluster.at(address),
-    timeoutMs: MQTT_TIMEOUT_MS,
-  }));
-  const mqttCount = await mqttSubscriberCount(brokers, topic.name) ?? 0;
+  const mqttCount = await mqttSubscriberCount(brokersOf(cluster, topic), topic.name) ?? 0;
   const history = view.observer.topicRates.get(topic.name);
   return (
     <div class="pair uneven">

@@ -5,6 +5,7 @@ import { header, type HeaderOf, int, optional, text } from "../header.ts";
 import { type Json, parseJsonObject } from "../java_json.ts";
 import { DELIVERY, deliveryOf } from "../broadcast.ts";
 import { asArray, asInteger, asObject, asText, asTextMap } from "./json_fields.ts";
+import { type KeptMessages, keptMessagesFromJson } from "./kept_messages.ts";
 import { decodeSlaveProblem, type SlaveProblem } from "./slave_problem.ts";
 import type { GroupConfig } from "./subscription_group.ts";
 
@@ -173,6 +174,8 @@ export interface BrokerHealth {
   readonly setSettings: ReadonlyMap<string, string>;
   readonly symptoms: readonly GroupSymptom[];
   readonly topicSymptoms: readonly TopicSymptom[];
+  /** The overdue backlogs, and the largest. */
+  readonly kept?: KeptMessages;
   readonly silenced: readonly Silenced[];
   readonly silentProxies: readonly SilentProxy[];
 }
@@ -217,6 +220,7 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
     setSettings: asTextMap(object.setSettings),
     symptoms,
     topicSymptoms: asArray(object.topicSymptoms).flatMap(topicSymptomFromJson),
+    ...object.kept !== undefined && { kept: keptMessagesFromJson(object.kept) },
     silenced: asArray(object.silenced).map((item) => {
       const { type, name, untilMs } = asObject(item);
       return {

@@ -9,7 +9,7 @@ test("one slow look does not leave the tools with old findings; several make it 
   const watch = new GroupWatch({
     clock: { ...systemClock, monotonicMs: () => nowMs },
     groups: { table: { groups: new Map([["billing", { attributes: new Map() }]]) } },
-    clients: { consumerGroup() {} },
+    clients: { consumerGroup() {}, skipped: { of() {} } },
     topics: new Map(),
     offsets: {
       topicsOf() {
@@ -24,6 +24,7 @@ test("one slow look does not leave the tools with old findings; several make it 
     isCopy: () => false,
     statistics: { outcomes: { throttlings: new Map() }, deliveriesOf() {} },
     topicWatch: { steps: () => [] },
+    keptWatch: { steps: () => [] },
     proxyWatch: { look: () => [] },
   } as unknown as GroupWatchOptions);
   const counts = [];

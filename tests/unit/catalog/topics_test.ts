@@ -10,6 +10,7 @@ import { autoCreateTopic } from "../../../src/requests/auto_create.ts";
 import { deleteGroup, groupConfigOf, putGroup } from "../../../src/requests/groups.ts";
 import { NameServerApi } from "../../../src/requests/name_server_api.ts";
 import { writeOffset } from "../../../src/requests/offsets.ts";
+import { minOffset } from "../../../src/requests/offsets.ts";
 import { deleteTopic, putTopic, topicConfigOf } from "../../../src/requests/topics.ts";
 import { openConsole } from "../../../src/cli/server/console.ts";
 import { MessageLookup } from "../../../src/store/read/message_lookup.ts";
@@ -18,6 +19,7 @@ import { type Member, positionAt } from "../../harness/broker_set.ts";
 import { bodyOf, recordsIn } from "../../harness/requests.ts";
 import { Visitor } from "../console/scene.ts";
 import { eventually, until } from "../../harness/until.ts";
+import { EXPIRING } from "../broker/retention/steps.ts";
 import { Client as MqttClient } from "../mqtt/client.ts";
 import { CATALOG, type CatalogCluster, catalogTest, credentialsOf, TIMEOUT_MS } from "./cluster.ts";
 
@@ -140,6 +142,24 @@ catalogTest("a restored home closes no live topic, however high its counter gets
   await cluster.settled();
   assert.deepEqual(await cluster.bodiesAt(b, "orders"), ["paid", "shipped"]);
   assert.equal((await cluster.send(a, "orders", "new")).code, SUCCESS);
+});
+
+catalogTest("a closed topic outlasts the log", async (cluster) => {
+  const { b, rmq } = cluster;
+  await b.stop();
+  await cluster.start(b, ...EXPIRING);
+  await cluster.settled();
+  await cluster.registered();
+  for (const topic of ["orders", "filler"]) await rmq.ok("topic", "create", topic, "--queues", "1");
+  cluster.partition();
+  await rmq.run(["topic", "delete", "orders", "--yes"]);
+  await cluster.send(b, "orders", "undecided");
+  cluster.heal();
+  await cluster.settled();
+  for (let count = 0; count < 3; count++) await cluster.send(b, "filler", "f".repeat(400_000));
+  await eventually(async () => await minOffset(cluster.peer(b), "filler", 0) > 0);
+  await rmq.json("catalog", "reopen", "orders", "broker-b", "--yes");
+  assert.deepEqual(await cluster.bodiesAt(b, "orders"), ["undecided"]);
 });
 
 catalogTest(

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+/** What the checks of "keep until consumed" can find. */
+
+const GROUP = ["group {group}", "消费组 {group}"] as const;
+const TOPIC = ["topic {topic}", "主题 {topic}"] as const;
+const DISK = {
+  subject: ["broker {broker}", "Broker {broker}"],
+  finding: [
+    "unconsumed messages will fill its disk in about {leftMs:time}; the largest backlog is {bytes:size} of {topic}",
+    "未消费的消息将在约 {leftMs:time}后写满磁盘；最大的堆积是 {topic} 的 {bytes:size}",
+  ],
+  advice: [
+    "A full disk rejects sends. Let the consumers catch up, add disk space, or give messages up with `rmq topic purge {topic} --before TIME`.",
+    "磁盘写满后将拒绝发送。请让消费者追上进度、扩容磁盘，或用 `rmq topic purge {topic} --before TIME` 放弃消息。",
+  ],
+} as const;
+
+export const KEEP_GROUP_KINDS = {
+  groupHolds: {
+    state: "warning",
+    subject: GROUP,
+    finding: [
+      "holds {count:count} unconsumed {count|message|messages} of {topic} ({bytes:size}), the oldest for {ageMs:time}",
+      "占用着 {topic} 的 {count:count} 条未消费消息（{bytes:size}），最早的已有 {ageMs:time}",
+    ],
+    advice: [
+      "They stay until it consumes them. If it has stopped reading this topic for good, run `rmq offset delete {group} {topic}`.",
+      "这些消息将保留至被消费。若它已不再读取该主题，请运行 `rmq offset delete {group} {topic}`。",
+    ],
+  },
+  deadLettersKept: {
+    state: "warning",
+    subject: GROUP,
+    finding: [
+      "holds {bytes:size} of dead letters, the oldest for {ageMs:time}",
+      "占用着 {bytes:size} 的死信，最早的已有 {ageMs:time}",
+    ],
+    advice: [
+      "They stay until they are resent or dropped. See `rmq dlq show {group}`.",
+      "死信将保留至被重发或丢弃。请查看 `rmq dlq show {group}`。",
+    ],
+  },
+} as const;
+
+export const KEEP_TOPIC_KINDS = {
+  topicUnread: {
+    state: "warning",
+    subject: TOPIC,
+    finding: [
+      "has no group, and keeps {count:count} {count|message|messages} ({bytes:size}) for its first, the oldest for {ageMs:time}",
+      "没有消费组，正为第一个消费组保留 {count:count} 条消息（{bytes:size}），最早的已有 {ageMs:time}",
+    ],
+    advice: [
+      "If no group will read them, run `rmq topic update {topic} --keep-until-consumed no`.",
+      "若不会有消费组读取它们，请运行 `rmq topic update {topic} --keep-until-consumed no`。",
+    ],
+  },
+} as const;
+
+export const KEEP_KINDS = {
+  ...KEEP_GROUP_KINDS,
+  ...KEEP_TOPIC_KINDS,
+  keptFillsDisk: { ...DISK, state: "warning" },
+  keptFillsDiskSoon: { ...DISK, state: "problem" },
+  keptFilledDisk: {
+    ...DISK,
+    state: "problem",
+    finding: [
+      "keeps unconsumed messages on its full disk; the largest backlog is {bytes:size} of {topic}",
+      "已满的磁盘上保留着未消费的消息；最大的堆积是 {topic} 的 {bytes:size}",
+    ],
+  },
+} as const;
