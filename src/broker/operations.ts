@@ -102,6 +102,8 @@ interface BrokerView extends
   /** As `/readyz` answers. */
   isReady(): boolean;
   isSystemTopic(topic: string): boolean;
+  /** Notes that a client of this namespace uses the topic. */
+  noteNamespace(topic: string, namespace: string): void;
   /** Counts a send that a protocol's own checks refuse. Operations and access control count theirs. */
   onSendRefused(topic: string, user: string | undefined, cause: unknown): void;
   messageAt(physicalOffset: number): MessageRecord | undefined;
@@ -283,6 +285,9 @@ function viewOf(parts: BrokerParts): BrokerView {
     groupTable: parts.groups,
     askBroker: (address, request, timeoutMs) => parts.client.request(address, request, timeoutMs),
     isSystemTopic: (topic) => parts.topics.isSystemTopic(topic),
+    noteNamespace(topic, namespace) {
+      if (parts.topics.table.has(topic)) parts.clients.namespaces.note(topic, namespace);
+    },
     onSendRefused: (topic, user, cause) => parts.statistics.onSendRefused(topic, user, cause),
     isReady: () => parts.health.obstacle === undefined,
     messageAt(physicalOffset) {

@@ -22,9 +22,18 @@ export async function sendChecks(
   const ofTopics = await inParallel(byTopic, async ([topic, some]) => {
     const isReadOnly = some.some(({ kind }) => kind === "readOnly") &&
       await isReadOnlyEverywhere(cluster, topic);
+    const namespaces = some.find(({ kind }) => kind === "namespacesMixed")?.detail;
     return [
       ...lossChecks(some.filter(({ kind }) => kind === "waitingDeleted")),
       ...abandonedChecks(some.filter(({ kind }) => kind === "abandoned")),
+      ...namespaces
+        ? [
+          clusterFinding("topicNamespacesMixed", {
+            topic: printable(topic),
+            namespaces: printable(namespaces),
+          }),
+        ]
+        : [],
       ...isReadOnly ? [clusterFinding("topicReadOnly", { topic: printable(topic) })] : [],
       ...refusalChecks(some.filter(({ kind }) => kind === "sendsRefused" || kind === "someSendsRefused")),
     ];

@@ -35,6 +35,18 @@ export const TOPIC_KINDS = {
       "请重新发送这些消息。若当时磁盘将满，请扩容磁盘，或设置 cleanFileForciblyEnable=false 改为拒绝写入；否则请调大 fileReservedTime。",
     ],
   },
+  topicNamespacesMixed: {
+    state: "warning",
+    subject,
+    finding: [
+      "is used by the namespaces {namespaces}, which get each other's messages",
+      "被命名空间 {namespaces} 同时使用，它们会收到彼此的消息",
+    ],
+    advice: [
+      "Give each its own topics and groups. `rmq topic update {topic} --namespace NAME` refuses the others; `--namespace any` allows all.",
+      "请让各命名空间使用各自的主题和消费组。`rmq topic update {topic} --namespace NAME` 会拒绝其他命名空间；`--namespace any` 则允许全部。",
+    ],
+  },
   topicReadOnly: {
     state: "problem",
     subject,

@@ -135,6 +135,7 @@ export class Health {
         store: parts.store,
         topics: parts.topics,
         statistics: parts.statistics,
+        namespaces: parts.clients.namespaces,
         refusesAll: () => this.obstacle !== undefined || !isWritable(settings().brokerPermission),
       }),
       keptWatch: this.#kept,

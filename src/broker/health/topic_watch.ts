@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Finds the topics whose sends fail. */
+/** Finds the topics whose sends fail, or that several namespaces share. */
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { MAX_DETAIL_LENGTH, type TopicSymptom } from "../../protocol/bodies/broker_health.ts";
 import { isClosedByMirror } from "../../protocol/bodies/mirror.ts";
 import { isWritable, type TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import { NAMESPACE } from "../../protocol/namespace.ts";
 import { isUserTopic } from "../../protocol/topic_rules.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import type { NamespaceUses } from "../clients/namespaces.ts";
 import { reasonOf, type Refusals } from "../stats/outcomes.ts";
 import type { Statistics } from "../stats/statistics.ts";
 import type { Topics } from "../topics/topics.ts";
@@ -22,6 +24,7 @@ export interface TopicWatchOptions {
   readonly store: MessageStore;
   readonly topics: Topics;
   readonly statistics: Statistics;
+  readonly namespaces: NamespaceUses;
   readonly settings: () => Pick<BrokerSettings, "groupStallMs">;
   /** Whether the broker as a whole refuses sends, which other findings report. */
   readonly refusesAll: () => boolean;
@@ -44,6 +47,11 @@ export class TopicWatch {
     for (const [topic, refusals] of outcomes.refusals) {
       symptoms.push(...this.#refusalSymptoms(topic, refusals));
       yield;
+    }
+    for (const [topic, names] of this.#options.namespaces.shared()) {
+      if (topics.get(topic)?.attributes.has(NAMESPACE) ?? true) continue;
+      const detail = names.join(", ").slice(0, MAX_DETAIL_LENGTH);
+      symptoms.push({ kind: "namespacesMixed", topic, count: 0, totalCount: 0, ageMs: 0, detail });
     }
     for (const config of topics.table.values()) {
       if (isWritable(config.perm) && config.writeQueueNums > 0) continue;

@@ -20,6 +20,7 @@ import {
 } from "../../protocol/headers/transaction.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { requireRecord } from "../../protocol/message/records.ts";
+import { NAMESPACE_FIELD } from "../../protocol/namespace.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Command, OutgoingRequest } from "../../remoting/command.ts";
@@ -36,6 +37,7 @@ const ADDRESS_FRESH_MS = 5000;
 /** Clients wait 3 s for a route; a silent broker costs two of these. */
 const LOOKUP_TIMEOUT_MS = 1000;
 const FORWARD_TIMEOUT_MS = 5000;
+const NAMESPACE_REPORT_MS = 60_000;
 
 export interface Endpoint {
   readonly host: string;
@@ -51,8 +53,11 @@ export class GrpcEndpoints {
   readonly #broker: Backend;
   /** By remoting address; also for brokers that have none. */
   readonly #endpoints: Refreshed<{ endpoint: Endpoint | undefined }>;
+  /** By topic and namespace. */
+  readonly #reports: Refreshed<object>;
 
   constructor(broker: Backend) {
+    this.#reports = new Refreshed(broker.clock, strictPolicy(NAMESPACE_REPORT_MS));
     this.newTopics = new NewTopics(broker);
     this.#broker = broker;
     this.#endpoints = new Refreshed(broker.clock, strictPolicy(ADDRESS_FRESH_MS));
@@ -86,6 +91,17 @@ export class GrpcEndpoints {
     await this.#broker.routes.load(topic);
     const { config, masters = [] } = this.#broker.routes.get(topic) ?? {};
     return config ?? await this.#broker.routes.askConfig(topic, masters).catch(() => undefined);
+  }
+
+  /** Tells the masters of a loaded topic that a namespace uses it. Clients ask for their routes every 30 s. */
+  noteNamespace(topic: string, namespace: string): void {
+    const { local, routes } = this.#broker;
+    local?.noteNamespace(topic, namespace);
+    const request = { code: RequestCode.GET_TOPIC_CONFIG, fields: { topic, [NAMESPACE_FIELD]: namespace } };
+    const others = routes.get(topic)?.masters.filter(({ address }) => address !== local?.address()) ?? [];
+    const tell = () =>
+      Promise.allSettled(others.map(({ address }) => routes.ask(address, request, LOOKUP_TIMEOUT_MS)));
+    if (others.length > 0) void this.#reports.read(`${topic} ${namespace}`, tell);
   }
 
   /** The broker's own operations, if it is the master of that name. */

@@ -5,6 +5,7 @@ import { onTopic } from "../../access/access.ts";
 import { isReadable, isWritable } from "../../protocol/bodies/topic_config.ts";
 import { ALL_QUEUES } from "../../protocol/headers/pop.ts";
 import { isLiteParent } from "../../protocol/lite.ts";
+import { MAX_NAMESPACE_LENGTH, requireNamespace } from "../../protocol/namespace.ts";
 import { readableQueueCount } from "../../protocol/topic_rules.ts";
 import type { Backend } from "../backend.ts";
 import type { GrpcCall } from "../call.ts";
@@ -29,7 +30,6 @@ import { receivesLite, withOneWriter } from "./lite.ts";
 import { acceptedTypes, nameOf, validGroup, validTopic } from "./resources.ts";
 import { OK, StatusError } from "./status.ts";
 
-const MAX_NAMESPACE_LENGTH = 255;
 const MAX_ENDPOINTS_LENGTH = 1024;
 
 export async function queryRoute(
@@ -41,6 +41,8 @@ export async function queryRoute(
   const topic = echoedTopic(request.topic);
   authorize(broker, call, QueryRouteRequestSchema, () => [onTopic(topic.name, "Pub", "Sub")]);
   const [masters, config] = await Promise.all([cluster.mastersOf(topic.name), cluster.configOf(topic.name)]);
+  requireNamespace(topic.resourceNamespace, config);
+  if (topic.resourceNamespace !== "") cluster.noteNamespace(topic.name, topic.resourceNamespace);
   const acceptMessageTypes = acceptedTypes(broker, config);
   const asked = askedEndpoints(broker, request.endpoints);
   // A proxy chooses the broker of each lite topic itself.

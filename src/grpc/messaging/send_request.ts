@@ -70,10 +70,8 @@ function readMessage(reader: Reader, maxItems: number): SentMessage {
   while (reader.next() && message.itemCount <= maxItems) {
     switch (reader.field) {
       case MessageField.TOPIC:
-        {
-          message.topic = reader.stringAt(RESOURCE_NAME, "name");
-          message.namespace = reader.stringAt(RESOURCE_NAMESPACE, "name");
-        }
+        message.topic = reader.stringAt(RESOURCE_NAME, "name");
+        message.namespace = reader.stringAt(RESOURCE_NAMESPACE, "name");
         break;
       case MessageField.USER_PROPERTIES:
         message.userProperties.push([reader.stringAt(1), reader.stringAt(2)]);

@@ -104,6 +104,8 @@ const TOPIC_SYMPTOM_KINDS = [
   "sendsRefused",
   "someSendsRefused",
   "readOnly",
+  /** Clients of the namespaces in `detail` use it. */
+  "namespacesMixed",
   /** `count` transactions wait for an operator. */
   "abandoned",
   /** Delayed, timed or half messages were deleted while they waited. `count` of them, the latest `ageMs` ago. */
