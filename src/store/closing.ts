@@ -16,6 +16,7 @@ export async function closeStore(
   parts.repairs.stop();
   // Running tasks may be waiting for a flush.
   parts.flusher.onClosing();
+  parts.holders.onClosing();
   await parts.tiers?.close();
   await Promise.all([parts.rounds.stop(), parts.compacted.stop()]);
   // The last round may have opened the local tier.

@@ -72,6 +72,8 @@ export class LogHolders {
   #loss: Error | undefined;
   /** The master's log when it had first deleted the file that this slave keeps. */
   #masterLog = { minOffset: 0, maxOffset: 0 };
+  #isClosing = false;
+  #abandonCarrying = () => {};
 
   constructor(options: LogHoldersOptions) {
     this.#options = options;
@@ -136,7 +138,7 @@ export class LogHolders {
       for (const holder of carriers) {
         name = holder.name;
         this.#lastCarrier = name;
-        await run(() => holder.carryForward!(endOffset));
+        await run(() => this.#carry(holder, endOffset));
       }
       name = this.#lastCarrier;
       await this.secureCopies();
@@ -145,6 +147,22 @@ export class LogHolders {
     }
     this.hold = undefined;
     return true;
+  }
+
+  /** Stops waiting for a holder: the slave that it waits for may never answer. */
+  onClosing(): void {
+    this.#isClosing = true;
+    this.#abandonCarrying();
+  }
+
+  #carry(holder: LogHolder, endOffset: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const abandon = () => reject(new Error("the store is closing"));
+      if (this.#isClosing) return abandon();
+      // Work outside the log writes files, and must end before the store is released.
+      if (!holder.isPerMember) this.#abandonCarrying = abandon;
+      holder.carryForward!(endOffset).then(resolve, reject);
+    });
   }
 
   /** Resolves once no crash and no failover can remove the copies so far. A holder awaits it before it forgets originals. */
@@ -174,11 +192,11 @@ export class LogHolders {
   }
 
   #keep(holder: string, reason: string, hasFailed: boolean): false {
-    const { clock, refusal } = this.#options;
+    const { clock } = this.#options;
     const before = this.hold;
     this.hold = { holder, reason, hasFailed, sinceMs: before?.sinceMs ?? clock.monotonicMs() };
     const isNew = before?.holder !== holder || before.reason !== reason;
-    if (isNew && refusal.of("state")?.reason !== "SHUT_DOWN") {
+    if (isNew && !this.#isClosing) {
       logger[hasFailed ? "warn" : "info"]("{hold}", { hold: describeHold(this.hold) });
     }
     return false;
