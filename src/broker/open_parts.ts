@@ -77,7 +77,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const defaultMs = () => defaultRetentionMs(settings());
   const retentions = new TopicRetentions({ topics, groups, offsets, defaultMs });
   store.retention.rules = retentions;
-  const keep = new Keep({ settings, topics, groups, offsets, deletedTopics });
+  const keep = new Keep({ settings, retentions, topics, groups, offsets, deletedTopics });
   store.retention.keep = keep;
   // Recovery blocks the event loop; give a signal that arrived meanwhile its turn.
   if (stopping !== undefined) await setTimeout(1);

@@ -2,6 +2,7 @@
 /** The requests behind `rmq mqtt`. */
 import { atMost } from "../base/loop/at_most.ts";
 import { eachSliced, Slices } from "../base/loop/slices.ts";
+import { UnreachableError } from "../base/unreachable_error.ts";
 import type {
   KickRequest,
   MoveRequest,
@@ -81,7 +82,7 @@ function subscribesTo({ subscriptions }: Session, topic: string): boolean {
   return [...subscriptions.values()].some(({ feed }) => (feed.filter.namedTopic ?? topic) === topic);
 }
 
-/** The messages that a feed has not sent yet; null if the time is over. */
+/** The messages that a feed has not sent yet; null if the time is over, or object storage is away. */
 export async function countBacklog(
   { backlog, clock }: State,
   feed: Feed,
@@ -90,10 +91,15 @@ export async function countBacklog(
 ): Promise<number | null> {
   let { count, listedFrom } = feed.unread;
   if (listedFrom !== undefined && clock.monotonicMs() >= endMs) return null;
-  for await (const offsets of backlogOffsets(backlog, feed)) {
-    if (clock.monotonicMs() >= endMs) return null;
-    count += offsets.length;
-    if (slices.isOver) await slices.pause();
+  try {
+    for await (const offsets of backlogOffsets(backlog, feed)) {
+      if (clock.monotonicMs() >= endMs) return null;
+      count += offsets.length;
+      if (slices.isOver) await slices.pause();
+    }
+  } catch (error) {
+    if (error instanceof UnreachableError) return null;
+    throw error;
   }
   return count;
 }

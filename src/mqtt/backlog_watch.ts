@@ -7,7 +7,7 @@ import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { type BacklogLimits, mqttGroupOf, type SubscriberBacklog } from "../protocol/mqtt_groups.ts";
 import { originalOf } from "./cluster/copies.ts";
 import type { Feed } from "./delivery/feed.ts";
-import { backlogOffsets, firstInMemory, mayLag } from "./delivery/unread.ts";
+import { backlogOffsetsFrom, firstInMemory, mayLag } from "./delivery/unread.ts";
 import { mayReadNewMessages } from "./permissions.ts";
 import type { State } from "./state.ts";
 
@@ -104,8 +104,10 @@ export class BacklogWatch {
     const { matchedEnd } = feed.filter;
     let firstOffset = firstInMemory(feed);
     let lag = feed.offsetsInMemory().toArray().length;
-    for await (const listed of backlogOffsets(backlog, feed)) {
-      const offsets = listed.filter((offset) => offset >= store.minPhysicalOffset);
+    const { listedFrom } = feed.unread;
+    // A look at health must not wait for object storage.
+    const from = listedFrom === undefined ? undefined : Math.max(listedFrom, store.minPhysicalOffset);
+    for await (const offsets of backlogOffsetsFrom(backlog, feed.filter, from)) {
       firstOffset ??= offsets[0];
       lag += offsets.length;
       if (lag > 0 && clock.monotonicMs() > endMs) break;

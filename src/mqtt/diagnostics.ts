@@ -9,6 +9,7 @@ import { COUNT_MS, countBacklog } from "./admin.ts";
 import { originalOf } from "./cluster/copies.ts";
 import type { Feed } from "./delivery/feed.ts";
 import type { Delivery } from "./delivery/in_flight.ts";
+import { fetchListed } from "./delivery/old_messages.ts";
 import type { Subscription } from "./delivery/subscription.ts";
 import { topicsOf } from "./messages/message.ts";
 import { matchesFilter } from "./messages/topics.ts";
@@ -101,7 +102,7 @@ async function headOf(
   { offset, bytes, sentMs }: Delivery,
   laterCount: number,
 ): Promise<HeadMessage | undefined> {
-  const fetched = await store.fetchMessage(offset, bytes);
+  const fetched = await fetchListed(store, offset, bytes);
   const record = fetched && originalOf(fetched);
   return record && {
     topic: record.topic,

@@ -7,6 +7,7 @@ import { eachSliced, Slices } from "../base/loop/slices.ts";
 import { ALL_MQTT_SESSIONS, mqttGroupOf, type SubscriberLoss } from "../protocol/mqtt_groups.ts";
 import type { Feed } from "./delivery/feed.ts";
 import type { Filter } from "./delivery/filters.ts";
+import { outlastsLog } from "./delivery/old_messages.ts";
 import { backlogOffsetsFrom, mayLag } from "./delivery/unread.ts";
 import type { State } from "./state.ts";
 
@@ -52,11 +53,13 @@ interface Reader {
 /** Call before log files are deleted. @returns a function that tells afterwards what was lost */
 export async function beforeDeletion(state: State): Promise<() => SubscriberLoss[]> {
   const { clock, store, shares, sessions } = state;
+  const mayLose = (feed: Feed) =>
+    mayLag(feed) && !(feed.isKept && outlastsLog(state, feed.filter.namedTopic));
   const ofShares: Tally[] = [];
   const ofSessions = new Tally(store);
   const backlogs: [Tally, Reader[]][] = [];
   await eachSliced(clock, shares.values(), ({ feed }) => {
-    if (!mayLag(feed)) return;
+    if (!mayLose(feed)) return;
     const tally = new Tally(store);
     ofShares.push(tally);
     const reader = countInMemory(tally, feed);
@@ -66,7 +69,7 @@ export async function beforeDeletion(state: State): Promise<() => SubscriberLoss
   const byFilter = new Map<Filter, Reader[]>();
   await eachSliced(clock, sessions.table.values(), ({ subscriptions }) => {
     for (const { feed, share } of subscriptions.values()) {
-      const reader = share === undefined ? countInMemory(ofSessions, feed) : undefined;
+      const reader = share === undefined && mayLose(feed) ? countInMemory(ofSessions, feed) : undefined;
       if (reader === undefined) continue;
       if (!byFilter.has(feed.filter)) byFilter.set(feed.filter, []);
       byFilter.get(feed.filter)!.push(reader);
@@ -88,7 +91,10 @@ function countInMemory(tally: Tally, feed: Feed): Reader | undefined {
 }
 
 /** The readers of each backlog have the same filter, and are sorted by `from`. */
-async function countListed({ clock, backlog }: State, backlogs: readonly [Tally, Reader[]][]): Promise<void> {
+async function countListed(
+  { clock, backlog, store }: State,
+  backlogs: readonly [Tally, Reader[]][],
+): Promise<void> {
   const slices = new Slices(clock);
   const lastMs = clock.monotonicMs() + MAX_READ_MS;
   for (const [tally, readers] of backlogs) {
@@ -96,7 +102,9 @@ async function countListed({ clock, backlog }: State, backlogs: readonly [Tally,
     const endMs = clock.monotonicMs() + READ_MS / backlogs.length;
     const [{ feed, from }] = readers;
     let readerCount = 0;
-    for await (const offsets of backlogOffsetsFrom(backlog, feed.filter, from)) {
+    for await (
+      const offsets of backlogOffsetsFrom(backlog, feed.filter, Math.max(from, store.minPhysicalOffset))
+    ) {
       for (const offset of offsets) {
         while (readerCount < readers.length && readers[readerCount].from <= offset) readerCount++;
         tally.add(offset, feed, readerCount);

@@ -24,6 +24,7 @@ import { STATE_TOPIC } from "./broker_view.ts";
 import type { PeerRequestHandler } from "./cluster/peer_request_handler.ts";
 import { gauge } from "../base/metric_family.ts";
 import { Counts } from "./counts.ts";
+import type { NeededOffsets } from "./needed_offsets.ts";
 import type { Service } from "./service.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -108,6 +109,16 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     return watch;
   }
 
+  let needed: NeededOffsets | undefined;
+
+  async function firstNeededOffsets(): Promise<ReadonlyMap<string, number>> {
+    if (loading === undefined && store.maxOffset(STATE_TOPIC, 0) <= 0) return new Map();
+    if (!service?.state.restoration.isDone) throw new Error("the MQTT sessions are not restored yet");
+    const { NeededOffsets } = await import("./needed_offsets.ts");
+    needed ??= new NeededOffsets(service.state);
+    return await needed.find();
+  }
+
   async function beforeDeletion() {
     if (!service?.state.restoration.isDone) return () => [];
     const { state } = service;
@@ -179,6 +190,7 @@ export async function listenMqtt(broker: Operations, wantedPort: number, peerReq
     pausedSubscriptions,
     backlogs: async (limits) => await (await backlogWatch())?.look(limits) ?? [],
     beforeDeletion,
+    firstNeededOffsets,
   });
   logger.info("MQTT clients connect to {address}", { address });
   // The delay lets the broker finish its start first.

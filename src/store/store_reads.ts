@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The reading half of `MessageStore`. A message may be in the log, in a compacted copy or in tiered storage. */
+import { bisect } from "../base/collections/bisect.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
 import type { CompactedTopics } from "./compaction/compacted_topics.ts";
 import type { QueueEntry, TimeBoundary } from "./queues/queue_entry.ts";
@@ -99,6 +100,20 @@ export class StoreReads {
       queues.minOffset(topic, queueId, log.minOffset),
     );
     return this.queueEntry(topic, queueId, first)?.physicalOffset ?? Infinity;
+  }
+
+  /** The first message at or after a log offset; in the tier, the first of that log file. @throws I/O errors */
+  queueOffsetFrom(topic: string, queueId: number, logOffset: number): number {
+    const { log } = this.#parts;
+    if (logOffset < log.minOffset && this.tiers?.isListed === false) return this.minOffset(topic, queueId);
+    const spans = this.tiers?.archive.segmentIndex.spansOf(topic, queueId) ?? [];
+    const span = spans[bisect(0, spans.length, (at) => spans[at].segment.start + log.fileBytes <= logOffset)];
+    const from = this.tiers?.firstInLog(topic, queueId) ?? this.minOffset(topic, queueId);
+    if (span !== undefined && span.first < from) return span.first;
+    const end = this.maxOffset(topic, queueId);
+    const isBefore = (offset: number) =>
+      (this.queueEntry(topic, queueId, offset)?.physicalOffset ?? Infinity) < logOffset;
+    return from >= end || isBefore(end - 1) ? end : bisect(from, end, isBefore);
   }
 
   /** See `MessageLookup.placeInOrder`. */

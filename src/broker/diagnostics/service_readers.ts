@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Gives mirrors and MQTT sessions consumer offsets in the topics that are kept until consumed. */
-import { bisect } from "../../base/collections/bisect.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import type { MirrorOffsetsRequest, MirrorOffsetsResult } from "../../protocol/bodies/topic_storage.ts";
 import { isMirrorReader, mirrorReaderOf, MQTT_READER } from "../../protocol/keep.ts";
 import { refused } from "../../protocol/response_error.ts";
-import type { MessageStore } from "../../store/message_store.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
 /** Clients choose the names. */
@@ -49,23 +47,10 @@ export async function commitMqttOffsets(
   await eachSliced(clock, new Set([...kept, ...offsets.topicsOf(MQTT_READER)]), (topic) => {
     const logOffset = Math.min(knownEnd, needed.get(topic) ?? Infinity);
     for (const queueId of store.queueIdsOf(topic)) {
-      const offset = queueOffsetAt(store, topic, queueId, logOffset);
+      const offset = store.queueOffsetFrom(topic, queueId, logOffset);
       if (offset !== offsets.query(MQTT_READER, topic, queueId)) {
         offsets.commitFloor(MQTT_READER, topic, queueId, offset);
       }
     }
   });
-}
-
-/** The first message at or after a log offset; in the tier, the first of that log file. @throws I/O errors */
-function queueOffsetAt(store: MessageStore, topic: string, queueId: number, logOffset: number): number {
-  const spans = store.tiers?.archive.segmentIndex.spansOf(topic, queueId) ?? [];
-  const span =
-    spans[bisect(0, spans.length, (at) => spans[at].segment.start + store.logFileBytes <= logOffset)];
-  const from = store.tiers?.firstInLog(topic, queueId) ?? store.minOffset(topic, queueId);
-  if (span !== undefined && span.first < from) return span.first;
-  const end = store.maxOffset(topic, queueId);
-  const isBefore = (offset: number) =>
-    (store.queueEntry(topic, queueId, offset)?.physicalOffset ?? Infinity) < logOffset;
-  return from >= end || isBefore(end - 1) ? end : bisect(from, end, isBefore);
 }

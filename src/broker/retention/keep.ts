@@ -8,19 +8,21 @@ import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { isMirrorReader, isServiceReader, KEEP_UNTIL_CONSUMED, unkeptKindOf } from "../../protocol/keep.ts";
 import { retryTopicsOf } from "../../protocol/message/copies.ts";
+import { isMqttBacklogTopic } from "../../protocol/message/private_topics.ts";
 import { dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { isLightName, isSystemGroup } from "../../protocol/topic_name.ts";
 import type { KeepRules } from "../../store/types.ts";
 import type { Groups } from "../groups/groups.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { RetentionSources } from "./rules.ts";
+import type { RetentionSources, TopicRetentions } from "./rules.ts";
 
 /** Stands for the operator who has yet to settle a dead letter, and for the first group of a topic without any. */
 export const NO_READER = "";
 
 export interface KeepSources {
   readonly settings: () => Pick<BrokerSettings, "keepUntilConsumed">;
+  readonly retentions: Pick<TopicRetentions, "hasLong">;
   readonly topics: Topics;
   readonly groups: Groups;
   readonly deletedTopics: Pick<DeletedTopics, "ends">;
@@ -46,7 +48,8 @@ export class Keep implements KeepRules {
   }
 
   keeps(topic: string): boolean | undefined {
-    const { topics, settings } = this.#sources;
+    const { topics, settings, retentions } = this.#sources;
+    if (isMqttBacklogTopic(topic)) return this.keepsAny() || retentions.hasLong() || undefined;
     const config = topics.table.get(topic);
     if (topics.isSystemTopic(topic) || isLightName(topic) || unkeptKindOf(topic, config?.attributes)) {
       return false;

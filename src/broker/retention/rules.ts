@@ -82,6 +82,11 @@ export class TopicRetentions implements RetentionRules {
     return this.#current().longestMs;
   }
 
+  /** Whether any retention is longer than the default. */
+  hasLong(): boolean {
+    return this.longestMs() > this.#sources.defaultMs();
+  }
+
   all(): ReadonlyMap<string, number> {
     const { offsets, defaultMs } = this.#sources;
     const inputs = [this.#current(), offsets.dataVersion, offsets.rowCount, defaultMs()];

@@ -9,15 +9,18 @@ import { randomUUID } from "node:crypto";
 import { nextTurn } from "../../base/loop/slices.ts";
 import { deletedTopicsFromJson } from "../../protocol/bodies/deleted_topics.ts";
 import { isLightName } from "../../protocol/topic_name.ts";
+import { isUserTopic } from "../../protocol/topic_rules.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { JsonFile } from "../state/json_file.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export type DeletedStore = Pick<
-  MessageStore,
-  "minPhysicalOffset" | "maxPhysicalOffset" | "writtenOffset" | "forgetBefore"
->;
+export type DeletedStore =
+  & Pick<
+    MessageStore,
+    "minPhysicalOffset" | "maxPhysicalOffset" | "writtenOffset" | "forgetBefore"
+  >
+  & { readonly tiers?: object | undefined };
 
 /** Bounded because each deletion rewrites the file. */
 const MAX_KEPT = 10_000;
@@ -111,7 +114,11 @@ export class DeletedTopics {
   }
 
   readonly #content = (): unknown => {
-    for (const [topic, end] of this.#ends) if (end <= this.#store.minPhysicalOffset) this.#ends.delete(topic);
+    const { minPhysicalOffset, tiers } = this.#store;
+    for (const [topic, end] of this.#ends) {
+      // A tier may have MQTT's copies of the deleted messages, which are in no queue of the topic.
+      if (end <= minPhysicalOffset && (tiers === undefined || !isUserTopic(topic))) this.#ends.delete(topic);
+    }
     // Lite topics go first: they expire by the thousand, and one that returns expires again.
     for (const topic of this.#ends.keys()) {
       if (this.#ends.size > MAX_KEPT && isLightName(topic)) this.#ends.delete(topic);

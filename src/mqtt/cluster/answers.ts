@@ -139,6 +139,8 @@ export class PeerAnswers {
           state.retained,
           question.takesPieces,
         );
+      case "subscribed":
+        return state?.filters.namedAmong(question.topics) ?? [];
       case "adopt":
         if (state === undefined) throw refused("this master has no MQTT port");
         return await state.arrivals.answer(question.from, question);

@@ -171,6 +171,8 @@ export interface Questions {
   moved: { question: { clients: readonly MovedClient[] }; answer: (string | null)[] };
   /** Since 0.3.0. Lists the retained messages and their removals. Pages are asked in order, from 0. */
   retained: { question: { page: number }; answer: { rows: RetainedRow[]; isLast: boolean } };
+  /** Since 0.4.0. Those of the RocketMQ topics that have subscribers. */
+  subscribed: { question: { topics: readonly string[] }; answer: string[] };
   /** Since 0.4.0. The answer has a verdict for each row of the step. For `sets`, see `Peers.missing`. */
   adopt: {
     question: { moveId: string; sets: readonly string[] | undefined; step: AdoptionStep };

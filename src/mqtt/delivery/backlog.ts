@@ -129,17 +129,8 @@ export class Backlog {
 
   /** The queue offset of the first record that may list a message at or after `logOffset`. @throws I/O errors */
   seek(filter: Filter, logOffset: number): number {
-    const { store } = this.#broker;
-    const queueId = queueOf(filter);
-    let low = store.minOffset(BACKLOG_TOPIC, queueId);
-    for (let high = store.maxOffset(BACKLOG_TOPIC, queueId); low < high;) {
-      const middle = Math.floor((low + high) / 2);
-      // A record follows the messages that it lists.
-      if ((store.queueEntry(BACKLOG_TOPIC, queueId, middle)?.physicalOffset ?? Infinity) < logOffset) {
-        low = middle + 1;
-      } else high = middle;
-    }
-    return low;
+    // A record follows the messages that it lists.
+    return this.#broker.store.queueOffsetFrom(BACKLOG_TOPIC, queueOf(filter), logOffset);
   }
 
   /** Undefined at the end of the queue, where `recent` continues. @throws I/O errors */

@@ -151,6 +151,11 @@ export class Feed {
     this.sentEnd = Math.min(this.sentEnd, offset);
   }
 
+  /** Moves an offline feed up to a log offset before which it has no unfinished message. */
+  passEmptyLog(offset: number): void {
+    if (this.#state === "offline") this.#next = Math.max(this.#next, offset);
+  }
+
   onMessage(message: Message, deferredSends: DeferredSends): void {
     const { physicalOffset, totalBytes } = message.stored;
     if (physicalOffset < this.#next) return;

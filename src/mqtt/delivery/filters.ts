@@ -64,6 +64,13 @@ export class Filters {
     return filter;
   }
 
+  /** The topics that a filter names. Any filter may be meant for the default topic. */
+  namedAmong(topics: readonly string[]): string[] {
+    return topics.filter((topic) =>
+      topic === this.mapping.defaultTopic ? this.tree.size > 0 : this.tree.hasPrefixOf(topic)
+    );
+  }
+
   release(filter: Filter): void {
     if (--filter.feedCount === 0) this.tree.delete(filter.key);
   }

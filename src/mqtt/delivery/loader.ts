@@ -9,6 +9,7 @@ import { originalOf } from "../cluster/copies.ts";
 import { Message, topicFor } from "../messages/message.ts";
 import type { TopicMapping } from "../messages/topics.ts";
 import { RETRY_MS } from "./feed.ts";
+import { fetchListed } from "./old_messages.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
 
@@ -55,7 +56,7 @@ export class MessageLoader {
 
   #fetch(offset: number, bytes: number): ReturnType<Broker["store"]["fetchMessage"]> {
     try {
-      return this.#context.store.fetchMessage(offset, bytes);
+      return fetchListed(this.#context.store, offset, bytes);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -24,6 +24,8 @@ export interface TopicPlacementContext extends Pick<Broker, "settings" | "topics
 }
 
 export class TopicPlacement {
+  /** The topics that have got a publish since the start. */
+  readonly publishedTopics = new Set<string>();
   readonly #context: TopicPlacementContext;
   /** The topics that publishes have created. Ids have digits, so a fleet leaves room for names such as `sensors`. */
   readonly #withDigit = new Set<string>();
@@ -47,6 +49,7 @@ export class TopicPlacement {
     const placed = isMissing && this.#goesToDefault(named) ? this.#redirected(draft, rights) : draft;
     const refusal = refusalToWrite(this.#context, placed.storedTopic);
     if (refusal !== undefined) throw refusal;
+    this.publishedTopics.add(placed.storedTopic);
     return placed;
   }
 
@@ -66,6 +69,9 @@ export class TopicPlacement {
 
   /** Call it periodically. A topic that was deleted, or that its send failed to create, no longer counts. */
   forgetMissing(): void {
+    for (const topic of this.publishedTopics) {
+      if (this.#context.topics.get(topic) === undefined) this.publishedTopics.delete(topic);
+    }
     for (const topic of this.createdTopics) {
       if (this.#context.topics.get(topic) === undefined) this.#createdLike(topic).delete(topic);
     }

@@ -9,6 +9,7 @@ import type { MovedMessage } from "../cluster/questions.ts";
 import type { Feed } from "../delivery/feed.ts";
 import { Filter } from "../delivery/filters.ts";
 import { inheritedText } from "../delivery/inherited.ts";
+import { fetchListed } from "../delivery/old_messages.ts";
 import { mergedBacklogs } from "../delivery/unread.ts";
 import type { MoveContext } from "./steps.ts";
 
@@ -103,7 +104,7 @@ export class ArrivingBacklog {
     let count = 0;
     for await (const { offset, bytes } of mergedBacklogs(backlog, new Map([[filter, startOffset]]), slices)) {
       if (starts.size === masterCount || count++ === MAX_COMPARED) break;
-      const record = await store.fetchMessage(offset, bytes);
+      const record = await fetchListed(store, offset, bytes);
       if (record === undefined) continue;
       const origin = originMasterOf(record) ?? settings().brokerName;
       if (!starts.has(origin)) starts.set(origin, originalPlaceOf(record));

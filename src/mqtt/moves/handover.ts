@@ -8,6 +8,7 @@ import type { Peer } from "../cluster/peer.ts";
 import type { AdoptionStep, AdoptionVerdict, MovedMessage } from "../cluster/questions.ts";
 import type { Filter } from "../delivery/filters.ts";
 import { isGone } from "../delivery/loader.ts";
+import { fetchListed } from "../delivery/old_messages.ts";
 import { mergedBacklogs } from "../delivery/unread.ts";
 import type { SessionRow } from "../sessions/changes.ts";
 import type { Session } from "../sessions/session.ts";
@@ -62,7 +63,7 @@ async function* backlogOf(context: MoveContext, rows: readonly SessionRow[]): As
   const endOffset = router.offset;
   for await (const { offset, bytes, filters } of mergedBacklogs(backlog, startsOf(context, rows), slices)) {
     if (offset >= endOffset) return;
-    const record = await store.fetchMessage(offset, bytes);
+    const record = await fetchListed(store, offset, bytes);
     if (record === undefined || isGone(context, originalOf(record))) continue;
     const origin = originMasterOf(record) ?? settings().brokerName;
     const original = asBuffer(originalBytesOf(record));

@@ -13,6 +13,7 @@ import {
 import type { FeedReader } from "../delivery/feed.ts";
 import { restoredDelivery } from "../delivery/in_flight.ts";
 import { clientTextOf, isInherited } from "../delivery/inherited.ts";
+import { outlastsLog } from "../delivery/old_messages.ts";
 import {
   type DeliveryContext,
   type Share,
@@ -167,9 +168,9 @@ export class Sessions {
 
   #warnOfExpiredLog({ clientId, subscriptions }: Session): void {
     const { minPhysicalOffset } = this.#context.store;
-    if (![...subscriptions.values()].some(({ feed }) => feed.isKept && feed.position < minPhysicalOffset)) {
-      return;
-    }
+    const mayHaveMissed = ({ feed }: Subscription) =>
+      feed.isKept && feed.position < minPhysicalOffset && !outlastsLog(this.#context, feed.filter.namedTopic);
+    if (![...subscriptions.values()].some(mayHaveMissed)) return;
     logger.warn(
       "MQTT client {clientId} was away for longer than the log is kept, and may have missed messages",
       {

@@ -29,6 +29,16 @@ export const MQTT_BACKLOG_TOPIC = "rmq_sys_mqtt~backlog";
 /** MQTT messages that were published on other masters. */
 export const MQTT_COPIES_TOPIC = "rmq_sys_mqtt~copies";
 
+/** Whether MQTT sessions read their backlogs through this topic. */
+export function isMqttBacklogTopic(topic: string): boolean {
+  return topic === MQTT_BACKLOG_TOPIC || topic === MQTT_COPIES_TOPIC;
+}
+
+/** These leave the log together with the messages that they are about. */
+export function isTieredPrivateTopic(topic: string): boolean {
+  return topic === DECISIONS_TOPIC || isMqttBacklogTopic(topic);
+}
+
 /** Also true for a topic of these features that a later version adds. */
 export function isPrivateQueueName(name: string): boolean {
   return /^rmq_sys_(mqtt|jms|delivery)~/.test(name);

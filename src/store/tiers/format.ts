@@ -17,7 +17,7 @@
  * a broker finds its own history by following the links back from its oldest file.
  */
 import type { Buffer } from "node:buffer";
-import { DECISIONS_TOPIC } from "../../protocol/message/private_topics.ts";
+import { isTieredPrivateTopic } from "../../protocol/message/private_topics.ts";
 
 /** Part of every key, because all writers of a name must produce the same bytes. */
 export const FORMAT_FOLDER = "v1";
@@ -136,8 +136,7 @@ export const segmentOfKey = (dataKey: string) => dataKey.split("/")[1];
 
 /** Topics that brokers use for their own bookkeeping, which must stay on the local disk, and light queues. */
 export function isTiered(topic: string): boolean {
-  // These must last as long as the dead letters that they are about.
-  if (topic === DECISIONS_TOPIC) return true;
+  if (isTieredPrivateTopic(topic)) return true;
   return !/^(SCHEDULE_TOPIC_XXXX$|RMQ_SYS_(ROCKSDB_)?TRANS_|rmq_sys_|%LMQ%)/.test(topic);
 }
 

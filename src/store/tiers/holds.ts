@@ -9,7 +9,7 @@ import { bisect } from "../../base/collections/bisect.ts";
 import type { Clock } from "../../base/loop/clock.ts";
 import { eachSliced } from "../../base/loop/slices.ts";
 import type { ObjectStore } from "../../base/objects/object_store.ts";
-import { DECISIONS_TOPIC } from "../../protocol/message/private_topics.ts";
+import { DECISIONS_TOPIC, MQTT_BACKLOG_TOPIC } from "../../protocol/message/private_topics.ts";
 import { isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import type { KeepRules } from "../types.ts";
 import type { CommitLog } from "../log/commit_log.ts";
@@ -42,7 +42,9 @@ export class Holds {
   }
 
   get isActive(): boolean {
-    return this.#keep.keepsAny() || this.#heldEnds.size > 0;
+    if (this.#keep.keepsAny() || this.#heldEnds.size > 0) return true;
+    return this.#keep.keeps(MQTT_BACKLOG_TOPIC) === true &&
+      this.#options.queues.queueIdsOf(MQTT_BACKLOG_TOPIC).length > 0;
   }
 
   /** Call before anything is taken for expired. @throws errors of the object store */

@@ -5,7 +5,7 @@
  */
 import { nextTurn } from "../../../base/loop/slices.ts";
 import type { MasterApi } from "../../../requests/master_api.ts";
-import { DECISIONS_TOPIC } from "../../../protocol/message/private_topics.ts";
+import { isTieredPrivateTopic } from "../../../protocol/message/private_topics.ts";
 import { isInternalTopic } from "../../../protocol/topic_rules.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
@@ -27,9 +27,9 @@ export interface QueueStart {
 
 const OFFSETS_PER_TURN = 10_000;
 
-/** The decisions about dead letters are in no table, but leave the log with their letters. */
+/** Private topics are in no table. */
 export function hasQueues(topics: Pick<Topics, "has">, topic: string): boolean {
-  return topics.has(topic) || topic === DECISIONS_TOPIC;
+  return topics.has(topic) || isTieredPrivateTopic(topic);
 }
 
 /**
