@@ -16,6 +16,7 @@ import type { LossListener } from "./log/log_failures.ts";
 import { recordBefore } from "./log/record_before.ts";
 import type { CurrentRefusal } from "./log/refusal.ts";
 import type { QueueTableOptions } from "./queues/queue_table.ts";
+import type { NotedQueue } from "./queues/rebuild_note.ts";
 import type { LogCut } from "./recovery/log_cut.ts";
 import { reopenQueues } from "./recovery/reopen_queues.ts";
 import { openRepairing } from "./repair/start_repair.ts";
@@ -328,6 +329,11 @@ export class MessageStore extends StoreReads {
       derived: this.#parts.derived,
       lookup: this.#parts.lookup,
     });
+  }
+
+  /** Makes the next opening rebuild these queues from the log. Durable on return. @throws I/O errors */
+  rebuildAtNextOpening(queues: readonly NotedQueue[]): void {
+    this.#parts.opened.rebuildNote.begin(queues);
   }
 
   /** Discards a topic's queues; their messages stay in the log until their files expire. */

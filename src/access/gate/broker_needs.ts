@@ -319,6 +319,7 @@ function clusterNeeds(cluster: string): NeedsByName {
     NOTIFY_MIN_BROKER_ID_CHANGE: update,
     NOTIFY_BROKER_ROLE_CHANGED: update,
     // A slave signs as a super user towards the master that is announced.
+    FORGET_BROKER: update,
     EXCHANGE_BROKER_HA_INFO: ({ masterHaAddress }) => masterHaAddress === undefined ? update() : [SUPER_USER],
     RESET_MASTER_FLUSH_OFFSET: update,
     UPDATE_AND_CREATE_STATIC_TOPIC: update,

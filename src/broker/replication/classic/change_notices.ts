@@ -89,6 +89,11 @@ export class ChangeNotices {
     if (this.#listeners.size > 0) await this.#whenCopied({ code: ResponseCode.SUCCESS });
   }
 
+  /** Ends the warnings for a slave that is gone for good. */
+  forget(address: string): void {
+    for (const [id, known] of this.#addresses) if (known === address) this.#addresses.delete(id);
+  }
+
   #change(handler: Handler, request: Request): ReturnType<Handler> {
     const outcome = handler(request);
     const hasSlaves = this.#listeners.size > 0 || this.#slaves().size > 0;

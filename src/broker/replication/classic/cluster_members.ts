@@ -44,6 +44,22 @@ export async function otherMembers(
   return hasResponse ? [...new Set([...masters, ...slaves])].filter((one) => one !== ownAddress) : undefined;
 }
 
+/** The addresses of the set's slaves that any name server has seen leave. */
+export async function absentSlaves(
+  { client, nameServers, brokerName }: MembersOptions,
+  clusterName: string,
+): Promise<string[]> {
+  const answers = await Promise.all(
+    nameServers.map((address) =>
+      NameServerApi.at(client, address, TIMEOUT_MS).absentBrokers().catch(() => [])
+    ),
+  );
+  const slaves = answers.flat().filter(({ cluster, name, id }) =>
+    cluster === clusterName && name === brokerName && id !== MASTER_ID
+  );
+  return [...new Set(slaves.map(({ address }) => address))];
+}
+
 /** One map of broker id to address per name server that responds. */
 async function askAll(
   { client, nameServers, brokerName }: MembersOptions,

@@ -5,11 +5,14 @@
  */
 import { join } from "node:path";
 import { getLogger } from "@logtape/logtape";
-import type { Clock, Timer } from "../../../base/loop/clock.ts";
+import { type Clock, sleep, type Timer } from "../../../base/loop/clock.ts";
 import { listenProblem } from "../../../base/net/listen_problem.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
+import { forgetBrokerRequest } from "../../../protocol/bodies/absent_brokers.ts";
 import { Perm } from "../../../protocol/bodies/topic_config.ts";
 import { isPrivateQueueName } from "../../../protocol/message/private_topics.ts";
+import { RequestCode } from "../../../protocol/request_code.ts";
+import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { RemotingClient } from "../../../remoting/client.ts";
 import { formatAddress } from "../../../remoting/connection.ts";
 import type { Dispatch } from "../../../remoting/dispatch.ts";
@@ -19,7 +22,7 @@ import type { Files } from "../../../store/files/files.ts";
 import type { MessageStore } from "../../../store/message_store.ts";
 import type { CopyStep } from "../../state/copy_step.ts";
 import { ChangeNotices } from "./change_notices.ts";
-import { memberAddresses } from "./cluster_members.ts";
+import { absentSlaves, type MemberAddresses, memberAddresses } from "./cluster_members.ts";
 import type { ConsumerOffsets } from "../../offsets/consumer_offsets.ts";
 import type { DeletedTopics } from "../../topics/deleted_topics.ts";
 import type { DelayDelivery } from "../../schedule/delay_delivery.ts";
@@ -87,6 +90,9 @@ export interface ReplicaSetOptions extends ReplicaParts {
 
 /** How often a master refreshes its slaves' addresses. */
 const REMEMBER_MS = 15_000;
+/** How often a master with a new disk looks for its slave, and after how many looks it says so again. */
+const SLAVE_LOOK_MS = 1000;
+const LOOKS_PER_WARNING = 60;
 
 /** What the other parts ask about replication, also in a controlled set. */
 export type ReplicaRole = Omit<ReplicaSet, "answered" | "lostNameServer">;
@@ -247,6 +253,12 @@ export class ReplicaSet {
       onSlaveConnected: () => void this.#rememberSlaves(knownSlaves),
     });
     this.#notices.serve(dispatch);
+    dispatch.override([[RequestCode.FORGET_BROKER, ({ fields }) => {
+      const { brokerAddr } = forgetBrokerRequest.decode(fields);
+      knownSlaves.keep(knownSlaves.addresses.filter((address) => address !== brokerAddr));
+      this.#notices!.forget(brokerAddr);
+      return { code: ResponseCode.SUCCESS };
+    }]]);
   }
 
   /** For a change that no request has made. Resolves once the slaves have copied it, as far as the set waits for that. */
@@ -370,9 +382,13 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   // With a new disk, only name servers know of a slave that was promoted in the meantime.
   const askNameServers = async () =>
     await memberAddresses({ client, nameServers: await nameServersOf(settings), brokerName });
-  const registered = await askNameServers();
   const own = formatAddress({ host: settings.advertisedHost, port: settings.listenPort });
   const before = lacking.beyond(store.maxPhysicalOffset);
+  const hasNewDisk = store.maxPhysicalOffset === store.minPhysicalOffset && known.addresses.length === 0;
+  let registered = await askNameServers();
+  const mustAwaitSlave = hasNewDisk && before === undefined && !options.givesUpSlaveLog &&
+    !wasSlave(files, storeDirectory);
+  if (mustAwaitSlave && registered.hasResponse) registered = await awaitAbsentSlave(options, own, registered);
   const addresses = new Set([...known.addresses, ...registered.slaves, ...(before ? [before.slave] : [])]);
   // If no name server responds, a slave that is being promoted checks its old master directly.
   const followed = registered.hasResponse ? undefined : masterIn(files, clock, storeDirectory);
@@ -387,8 +403,6 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   // A range found missing earlier still counts if this broker has inherited its holder's address.
   if (slaves.length === 0 && before === undefined) return;
   const shown = [...registered.slaves, ...registered.masters];
-  // Name servers list slaves that this store has no record of.
-  const hasNewDisk = store.maxPhysicalOffset === store.minPhysicalOffset && known.addresses.length === 0;
   const mayLackEnd = mayLackTail || hasNewDisk;
   const configFile = (name: string) => new JsonFile(files, clock, join(storeDirectory, "config", name));
   const timers = new CopiedTimers(files, storeDirectory, configFile("timermetrics"));
@@ -440,6 +454,35 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   } finally {
     timers.close();
   }
+}
+
+/**
+ * Keeps a master with a new disk from beginning a second log while the slave with the first one is down.
+ * @returns the members that are registered in the end
+ */
+async function awaitAbsentSlave(
+  { settings, clock, client, stopping }: CatchUpOptions,
+  own: string,
+  registered: MemberAddresses,
+): Promise<MemberAddresses> {
+  const set = { client, nameServers: await nameServersOf(settings), brokerName: settings.brokerName };
+  const isOther = (address: string) => address !== own;
+  for (let look = 0; ![...registered.slaves, ...registered.masters].some(isOther); look++) {
+    const absent = (await absentSlaves(set, settings.clusterName)).filter(isOther);
+    if (absent.length > 0 && look % LOOKS_PER_WARNING === 0) {
+      logger.warn(
+        "this master's store is empty, so it waits for its slave {absent}. If the slave's messages are lost too, " +
+          "run rmq broker forget, or start with --give-up-slave-log",
+        { absent: absent.join(" or ") },
+      );
+    }
+    if (absent.length > 0 || look > 0) await sleep(clock, SLAVE_LOOK_MS);
+    stopping?.throwIfAborted();
+    const wasAnswered = registered.hasResponse;
+    registered = await memberAddresses(set);
+    if (absent.length === 0 && wasAnswered && registered.hasResponse) break;
+  }
+  return registered;
 }
 
 /** Runs the HTTP lookup early: a master with a new disk finds its slaves only through name servers. */

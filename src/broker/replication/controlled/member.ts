@@ -67,8 +67,8 @@ export class SetMember {
   #state: SetState | undefined;
   #cutOffset: number | undefined;
   #lastCutOffset: number | undefined;
-  /** The next opening sets the log aside, so it must not be a master's. */
-  #hasExpiredLog = false;
+  /** Why the next opening repairs the store. It must not be a master's. */
+  #repair: string | undefined;
   #problem: { readonly text: string; readonly loggedMs: number } | undefined;
   #steppedMs = -Infinity;
   #listedMs = -Infinity;
@@ -133,6 +133,13 @@ export class SetMember {
     if (this.#timer === undefined || this.#isStopped) return;
     this.#tickSoon();
     this.#running ??= this.#run();
+  }
+
+  /** For a slave whose next opening repairs its store. It reports nothing to its master until then. */
+  reopenForRepair(reason: string): void {
+    this.#role.following?.close();
+    this.#repair = reason;
+    this.wake();
   }
 
   /**
@@ -203,7 +210,7 @@ export class SetMember {
   }
 
   async #step(): Promise<void> {
-    if (this.#hasExpiredLog) await this.#reopen(undefined, "opening the broker with an empty log");
+    if (this.#repair !== undefined) await this.#reopen(undefined, this.#repair);
     if (this.#broker === undefined || this.#cutOffset !== undefined) await this.#reopenAfterTrouble();
     const state = await this.#link.state().catch(async (error: Error) => {
       const mayBeSilent = this.#state === undefined || this.#role.note.mayLackEnd;
@@ -239,7 +246,7 @@ export class SetMember {
       }
     }
     await this.#candidacy.review(role, id, state);
-    if (this.#hasExpiredLog) return;
+    if (this.#repair !== undefined) return;
     const isElected = isNamed && !role.note.mayLackEnd &&
       masterEpoch > Math.max(role.note.masterEpoch, role.epochs.lastEpoch) &&
       state.syncStateSet.every((member) => member === id);
@@ -312,7 +319,7 @@ export class SetMember {
     if (isRoleChange) this.roleChangeCount++;
     this.#broker = undefined;
     this.#cutOffset = undefined;
-    this.#hasExpiredLog = false;
+    this.#repair = undefined;
     this.#role.leave("this broker is no longer master");
     // The broker has logged the error, and the next opening checks the store.
     await broker?.stop(true).catch(() => {});
@@ -339,10 +346,7 @@ export class SetMember {
         this.#isolation.review(election!.masterEpoch, isIsolated && this.#broker !== undefined),
       onElectable: () => this.#link.heartbeats.start(),
       onFollowingChange: () => this.#tickSoon(),
-      onExpired: () => {
-        this.#hasExpiredLog = true;
-        this.wake();
-      },
+      onExpired: () => this.reopenForRepair("opening the broker with an empty log"),
       onDiverged: ({ offset }: { offset: number }) => {
         this.#cutOffset = offset;
         this.wake();

@@ -23,6 +23,7 @@ import {
 } from "../classic/replica_set.ts";
 import type { NameServers } from "../../registration/open.ts";
 import type { Schedule } from "../../schedule/open.ts";
+import { keepsInnerBatches } from "../../topics/queue_kinds.ts";
 import { lacksCompacted } from "../tables/compacted_copy.ts";
 import { lacksRetained } from "../tables/retained_copy.ts";
 import { copySteps } from "../tables/metadata_copy.ts";
@@ -156,6 +157,7 @@ export class SetRole implements ReplicaRole {
           store,
           log,
           trustsMaster: true,
+          restoreQueues: (names) => this.#restoreQueues(names),
         }),
       ],
       accessSteps: parts.accessCopySteps,
@@ -270,6 +272,20 @@ export class SetRole implements ReplicaRole {
     this.#role.following?.close();
     await Promise.all([this.#copy?.stop(), this.#standing.stop()]);
     inheritLocks(this.#parts.locks, this.#copy?.locks);
+  }
+
+  #restoreQueues(names: readonly string[]): void {
+    this.#role.store.rebuildAtNextOpening(names.flatMap((topic) => {
+      const config = this.#parts.topics.table.get(topic)!;
+      const length = Math.max(config.readQueueNums, config.writeQueueNums);
+      return Array.from(
+        { length },
+        (_, queueId) => ({ topic, queueId, isBatched: keepsInnerBatches(config) }),
+      );
+    }));
+    this.#member.reopenForRepair(
+      `a failover has undone the deletion of ${names.join(", ")}; rebuilding the queues`,
+    );
   }
 
   #onHint(): Response {

@@ -88,7 +88,7 @@ export class TableFeed {
         return outcome === LATER ? outcome : this.whenCopied(outcome, changes !== "tables");
       });
     }
-    // The next master's tables undo any other change, but bring back no deleted queues.
+    // The next master's tables undo any other change, but deleted queues would have to be rebuilt.
     dispatch.wrap(codesWith("changes", "queues"), (handler) => async (request) => {
       // A slave recognizes the consumers of the former topic by the offsets that it loses (`FormerOffsets`).
       await this.#requireCopied(true, "nothing is deleted, because not every in-sync slave answered");

@@ -20,9 +20,11 @@ export interface DefinitionTables {
   topics: Topics;
   groups: Groups;
   offsets: Pick<ConsumerOffsets, "removeTopic">;
-  deletedTopics: Pick<DeletedTopics, "adopt" | "forgetMessages">;
+  deletedTopics: Pick<DeletedTopics, "adopt" | "forgetMessages" | "ends" | "flush">;
   /** An elected master has not lost its tables; what only this slave has was never confirmed. */
   trustsMaster?: boolean;
+  /** This member has deleted the queues of these topics, but an election has undone the deletion. */
+  restoreQueues?: (topics: readonly string[]) => void;
 }
 
 /** What the copy of a table must know of this slave's, and how it reads the master's. */
@@ -95,7 +97,7 @@ class TableCopy<Table extends Tracking & { readonly dataVersion: DataVersion }> 
 }
 
 export function topicCopier(tables: DefinitionTables): (master: MasterApi) => Promise<void> {
-  const { topics, offsets, deletedTopics, trustsMaster } = tables;
+  const { topics, offsets, deletedTopics, trustsMaster, restoreQueues } = tables;
   let deletionCursor: string | undefined;
   const copy = new TableCopy<TopicTable>({
     what: "topics",
@@ -116,11 +118,30 @@ export function topicCopier(tables: DefinitionTables): (master: MasterApi) => Pr
     const { some, all } = await copy.run(master);
     const latest = all ?? some;
     if (latest.deletionCursor === undefined || latest.deletionCursor !== deletionCursor) {
+      const undone = restoreQueues && await undoneDeletions(tables, latest, master);
+      if (undone?.length) restoreQueues!(undone);
       deletedTopics.adopt(latest.deleted);
       deletionCursor = some.deletionCursor;
     }
+    // After a crash, only the saved deletion shows that queues may have to be restored.
+    if (restoreQueues !== undefined) await deletedTopics.flush();
     await deletedTopics.forgetMessages();
   };
+}
+
+/** The master's topics whose last deletion here it does not know. It forgets those before the start of its log. */
+async function undoneDeletions(
+  { topics, deletedTopics }: DefinitionTables,
+  { deleted }: TopicTable,
+  master: MasterApi,
+): Promise<string[]> {
+  if (deleted === undefined) return [];
+  const unknown = [...deletedTopics.ends].filter(([topic, end]) =>
+    topics.table.has(topic) && (deleted.get(topic) ?? 0) < end
+  );
+  if (unknown.length === 0) return [];
+  const { minOffset } = await master.log();
+  return unknown.filter(([, end]) => end > minOffset).map(([topic]) => topic);
 }
 
 export function groupCopier(

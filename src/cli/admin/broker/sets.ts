@@ -16,7 +16,7 @@ import {
   searchControllers,
 } from "../../../admin/brokers/broker_sets.ts";
 import type { Cluster } from "../../../admin/cluster.ts";
-import { absentMembers, forgetBroker } from "../../../admin/missing_brokers.ts";
+import { absentMembers, forgetBroker, slavesMissedByMaster } from "../../../admin/missing_brokers.ts";
 import type { ControllerApi } from "../../../requests/controller_api.ts";
 import { isElectable, type Replica, type ReplicasInfo } from "../../../protocol/bodies/replicas_info.ts";
 import type { Cell } from "../../command/columns.ts";
@@ -320,9 +320,15 @@ async function confirmAbsent(
   notice: string,
 ) {
   const absent = await absentMembers(cluster, name);
+  const registered = (await cluster.info()).brokerAddrTable.get(name)?.brokerAddrs;
+  // A master knows its slaves by address only.
+  const unnamed = (await slavesMissedByMaster(cluster, name)).addresses.filter((address) =>
+    !absent.some((one) => one.address === address)
+  );
   const gone = ids.map((id) => {
     const member = absent.find((one) => one.id === id);
     if (member !== undefined) return member;
+    if (unnamed.length > 0 && !registered?.has(id)) return { id, address: unnamed.shift()! };
     const others = absent.length === 0 ? "" : `; gone: ${membersText(absent)}`;
     throw new Error(`no controller knows ${name}, and no name server misses its member ${id}${others}.`);
   });

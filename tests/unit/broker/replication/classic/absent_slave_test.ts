@@ -5,6 +5,8 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { amqpServers } from "../../../../../src/cli/server/amqp.ts";
 import type { BrokerSettings } from "../../../../../src/config/broker_settings.ts";
+import { RequestCode } from "../../../../../src/protocol/request_code.ts";
+import { RemotingClient } from "../../../../../src/remoting/client.ts";
 import { diskFiles } from "../../../../../src/store/files/disk_files.ts";
 import { Client } from "../../../amqp/world.ts";
 import { Rmq } from "../../../cli/admin/rmq.ts";
@@ -165,3 +167,32 @@ test(
       await rmq.ok(...change, "--slaves");
     }, PATIENT),
 );
+
+for (const isRemembered of [true, false]) {
+  test(
+    `broker forget ends the warnings for a slave that name servers ${
+      isRemembered ? "remember" : "have forgotten"
+    }`,
+    { timeout },
+    () =>
+      withSet(async (set) => {
+        const { master, slave, nameServer } = set;
+        await startWithMessages(set);
+        const rmq = await confirming(set);
+        await eventually(async () => (await master.api.runtimeInfo()).has("knownSlaves"));
+        await slave.stop();
+        assert.match((await rmq.run(["group", "create", "before"])).err, lacks(slave));
+        if (!isRemembered) {
+          const client = new RemotingClient();
+          const fields = { brokerName: "broker-a", brokerAddr: slave.address };
+          await client.request(nameServer.address, { code: RequestCode.FORGET_BROKER, fields }, timeout)
+            .finally(() => client.close());
+        }
+        await rmq.ok("broker", "forget", "broker-a", "1", "--yes");
+        assert.equal((await rmq.run(["group", "create", "after"])).err, "");
+        await master.stop();
+        await master.start();
+        assert.equal((await rmq.run(["group", "create", "restarted"])).err, "");
+      }, PATIENT),
+  );
+}

@@ -225,7 +225,7 @@ test(
       await slave.stop();
       await master.stop();
       master.loseStore();
-      await master.start();
+      await master.start({ givesUpSlaveLog: true });
       await slave.start();
       await eventually(async () => (await set.haStatus(slave)).haClientRuntimeInfo.masterAddr !== undefined);
       await eventually(async () => (await pull(set, slave)).code === ResponseCode.SYSTEM_BUSY);
@@ -311,3 +311,24 @@ test("after an interrupted fetch, a master waits for the slave that has the log"
     await master.start();
     assert.equal(await master.logEnd(), end);
   }));
+
+test(
+  "a master with a new disk waits for the slave that the name server remembers",
+  { timeout: TIMEOUT_MS },
+  () =>
+    withSet(async (set) => {
+      const { master, slave } = set;
+      await startWithMessages(set);
+      const end = await slave.logEnd();
+      await slave.stop();
+      await master.stop();
+      master.loseStore();
+      await logged(async (lines) => {
+        const started = master.start();
+        await eventually(async () => lines().some((line) => line.includes("waits for its slave")));
+        await slave.start();
+        await started;
+      });
+      assert.equal(await master.logEnd(), end);
+    }),
+);

@@ -222,3 +222,29 @@ test(
     }
   }),
 );
+
+test(
+  "a deletion that a failover undoes is undone on the member that had made it",
+  { timeout },
+  withSet({}, async ({ members: [one, two], startAll, settled, send, bodiesAt, elect }) => {
+    await startAll();
+    await send(one, "first");
+    await send(one, "second");
+    await one.member.makeGroup("reader");
+    await one.member.api.commitOffset("reader", "T", 0, 1);
+    await one.member.stop();
+    await settled(2, [2]);
+    // Leaves the store as if its master had died before any slave copied the deletion.
+    await one.member.start({}, "namesrvAddr=");
+    await one.member.admin.deleteTopic("T");
+    await one.member.stop();
+    await send(two, "third");
+
+    await one.start();
+    await settled(2, [1, 2]);
+    await elect(1);
+    await settled(1, [1, 2]);
+    assert.deepEqual(await bodiesAt(one), ["first", "second", "third"]);
+    assert.equal(await positionAt(one.member, "T", "reader"), 1);
+  }),
+);
