@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} can't delete its oldest log file, which is kept for {{ $labels.holder }}"
           description: "Sends fail once the disk is full. rmq doctor shows the cause."
+      - alert: RmqStoreDamaged
+        expr: rmq_store_damaged_places > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The store of {{ $labels.instance }} has damage that is not repaired"
+          description: "Start the other members of its set, and check its disk. rmq doctor names the place and the reason."
       - alert: RmqNotRegistered
         expr: |
           rmq_name_servers_registered < rmq_name_servers

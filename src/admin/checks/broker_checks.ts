@@ -90,6 +90,16 @@ function* healthChecks(broker: string, health: BrokerHealth): Generator<ClusterF
   const code = obstacle && OBSTACLE_CODES[obstacle.cause];
   if (code !== undefined) yield clusterFinding(code, { broker, error: obstacle!.text });
   if (otherMasterCount > 0 && code !== "twoMasters") yield clusterFinding("twoMasters", { broker });
+  for (const [isLost, places] of Map.groupBy(health.damage, ({ isLost }) => isLost)) {
+    const [{ place, reason }] = places;
+    yield clusterFinding(isLost ? "damageLost" : "damageWaiting", {
+      broker,
+      count: places.length,
+      place,
+      reason,
+    });
+  }
+  if (health.repairCount > 0) yield clusterFinding("damageRepaired", { broker, count: health.repairCount });
   for (const { path, sizeBytes, mayBeOnlyCopy } of health.asideStores) {
     const values = { broker, path: printable(path), megabytes: Math.ceil(sizeBytes / 2 ** 20) };
     yield clusterFinding(mayBeOnlyCopy ? "asideStoreKept" : "asideStoreExpiring", values);

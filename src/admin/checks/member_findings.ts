@@ -104,6 +104,42 @@ export const MEMBER_KINDS = {
       "请检查磁盘（dmesg），然后重启 Broker，它会校验日志末尾。",
     ],
   },
+  damageWaiting: {
+    state: "problem",
+    subject,
+    finding: [
+      "consumers wait for the repair of {count} damaged {count|place|places}, first {place}: {reason}",
+      "有 {count} 处损坏，消费者正在等待修复，第一处为 {place}：{reason}",
+    ],
+    advice: [
+      "Start the other members of its set, and check its disk (dmesg); see docs/on-call/damaged-store.md.",
+      "请启动同组的其他成员，并检查磁盘（dmesg）；参见 docs/on-call/damaged-store.md。",
+    ],
+  },
+  damageLost: {
+    state: "problem",
+    subject,
+    finding: [
+      "can't repair {count} damaged {count|place|places}, first {place}: {reason}",
+      "有 {count} 处损坏无法修复，第一处为 {place}：{reason}",
+    ],
+    advice: [
+      "Check its disk (dmesg). A backup may have the messages; see docs/on-call/damaged-store.md.",
+      "请检查磁盘（dmesg）。备份中可能还有这些消息；参见 docs/on-call/damaged-store.md。",
+    ],
+  },
+  damageRepaired: {
+    state: "warning",
+    subject,
+    finding: [
+      "has repaired {count} damaged {count|place|places} of its store",
+      "已修复存储中的 {count} 处损坏",
+    ],
+    advice: [
+      "Its disk may be failing: check it (dmesg, smartctl).",
+      "磁盘可能即将故障，请检查（dmesg、smartctl）。",
+    ],
+  },
   brokerDiskHangs: {
     state: "problem",
     subject,

@@ -16,6 +16,7 @@ const OF_A_SET: readonly Code[] = [
   "slavesMissing",
   "setGone",
   "accessLeaseLapsed",
+  "damageWaiting",
   "brokerGone",
   "memberSilent",
   "brokerSilent",

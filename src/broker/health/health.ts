@@ -287,6 +287,8 @@ export class Health {
       ...shown,
       roleProblem: replicaSet.problem,
       asideStores: this.#aside.left,
+      damage: this.#parts.store.repairs.damage,
+      repairCount: Object.values(this.#parts.store.repairs.counts).reduce((sum, count) => sum + count),
       logHold: this.logHold,
       otherMasterCount: replicaSet.otherMasterCount,
       certificateExpiryMs: Number.isFinite(certificateExpiryMs) ? certificateExpiryMs : undefined,

@@ -166,6 +166,10 @@ export interface BrokerHealth {
   readonly asideStores: readonly { path: string; sizeBytes: number; mayBeOnlyCopy: boolean }[];
   /** What keeps a log file that should have been deleted. */
   readonly logHold: { readonly holder: string; readonly reason: string } | undefined;
+  /** Places of the store that are not repaired. Readers wait for them, unless they are lost. */
+  readonly damage: readonly { place: string; reason: string; isLost: boolean }[];
+  /** How many places the broker has repaired since it opened its store. */
+  readonly repairCount: number;
   readonly otherMasterCount: number;
   readonly certificateExpiryMs: number | undefined;
   readonly pausedMqttSubscriptions: number;
@@ -211,6 +215,10 @@ export function decodeBrokerHealth(body: Uint8Array | null): BrokerHealth {
       sizeBytes: asInteger(sizeBytes, 0),
       mayBeOnlyCopy: mayBeOnlyCopy === true,
     })),
+    damage: asArray(object.damage).map(asObject).map(({ place, reason, isLost }) => (
+      { place: asText(place, ""), reason: asText(reason, ""), isLost: isLost === true }
+    )),
+    repairCount: asInteger(object.repairCount, 0),
     otherMasterCount: asInteger(object.otherMasterCount, 0),
     certificateExpiryMs: asInteger(object.certificateExpiryMs, 0) || undefined,
     logHold: hold.holder === undefined

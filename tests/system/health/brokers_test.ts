@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The catalogue of faults: brokers, name servers and classic pairs. */
 import assert from "node:assert/strict";
-import { rmSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
+import { rotText } from "../../harness/bad_sector.ts";
 import { Authority, opensslMissing } from "../../harness/certificates.ts";
 import { DEAD_ADDRESS } from "../../harness/dead_address.ts";
 import { refusal, S3Mock } from "../../harness/s3_mock.ts";
-import { eventually } from "../../harness/until.ts";
+import { eventually, until } from "../../harness/until.ts";
 import { startRmq } from "../../harness/processes/rmq.ts";
 import { fault } from "./catalogue.ts";
 import { LOG_FILE_BYTES, type Site, type SiteBroker } from "./site.ts";
@@ -69,6 +70,32 @@ fault("the slave of an asynchronous master is dead", {
   await isHealthy();
   await slave.stop();
   assert.deepEqual(await master.readiness(), [200, "OK"]);
+});
+
+fault("a message has rotted, and the slave that has it is dead", {
+  codes: ["damageWaiting", "brokerGone"],
+  cause: /consumers wait for the repair of 1 damaged place, first .*commitlog.* at log offset \d+: 127/,
+  remedy: /Start the other members/,
+  alert: "RmqStoreDamaged",
+}, async (site, isHealthy) => {
+  const { master, slave } = await site.pair("ASYNC_MASTER", "scrubIntervalMs=200");
+  await site.topic("orders", 2, "rotting");
+  await isHealthy();
+  await until(() => existsSync(join(master.store, "rmq", "slaves.json")));
+  await slave.stop();
+  rotText(master.store, "rotting");
+});
+
+fault("a message has rotted on a broker without slaves", {
+  codes: ["damageLost"],
+  cause: /can't repair 1 damaged place.*no other member has an intact copy/,
+  remedy: /A backup may have the messages/,
+  alert: "RmqStoreDamaged",
+}, async (site, isHealthy) => {
+  const broker = await site.broker("broker-a", "scrubIntervalMs=200");
+  await site.topic("orders", 2, "rotting");
+  await isHealthy();
+  rotText(broker.store, "rotting");
 });
 
 fault("the slave of a synchronous master is dead", {
