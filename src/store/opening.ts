@@ -104,6 +104,7 @@ function openQueues(
     },
     isBatched,
     deleted,
+    isRepaired: options.replicas !== undefined,
     isClean: directory.wasStoppedCleanly,
     directory: directory.consumeQueue,
     fileBytes: options.consumeQueueFileBytes,

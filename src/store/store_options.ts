@@ -16,7 +16,7 @@ export interface StoreOptions extends FlushOptions, CleanOptions, DiskLimits, Re
   isImporting?: boolean;
   commitLogDirectory: string;
   commitLogFileBytes: number;
-  /** Where damaged parts of the log are fetched. */
+  /** Where damaged parts of the log are fetched. Set by an owner that calls `repairs.start`. */
   replicas?: Replicas | undefined;
   /** Undefined without tiered storage. */
   tiers?: TierSettings | undefined;

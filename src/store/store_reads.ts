@@ -29,6 +29,11 @@ export class StoreReads {
     return this.#parts.tiers;
   }
 
+  /** Whether recovery has found flushed messages missing at the end of the log, which other members may have. */
+  get hasLostEnd(): boolean {
+    return this.#parts.opened.recovered.hasLostEnd ?? false;
+  }
+
   minOffset(topic: string, queueId: number): number {
     return this.retention.minOffset(topic, queueId);
   }

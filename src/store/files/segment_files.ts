@@ -4,7 +4,8 @@ import { getLogger } from "@logtape/logtape";
 import { brokenInvariant } from "../../base/invariant.ts";
 import { SmallSet } from "../../base/collections/small_set.ts";
 import { StoreCorruptError } from "../types.ts";
-import type { Files, StoreFile } from "./files.ts";
+import { eraseBadPages } from "./bad_pages.ts";
+import { type Files, isMediumError, type StoreFile } from "./files.ts";
 import { findSegmentFiles, type FoundFile, SEGMENT_NAME } from "./find_segments.ts";
 import { makeDirectory, makeDirectoryAsync } from "./make_directory.ts";
 import type { OpenFiles } from "./open_files.ts";
@@ -14,8 +15,6 @@ const logger = getLogger(["rmq", "store"]);
 
 export { SEGMENT_NAME };
 const REWRITE_BYTES = 4 << 20;
-/** A bad sector makes its whole page unreadable, until the whole page is written. */
-export const PAGE_BYTES = 4096;
 
 export interface SegmentFilesOptions {
   directory: string;
@@ -29,6 +28,8 @@ export interface SegmentFilesOptions {
    * writing its pages back has failed, and a later sync would not report it.
    */
   keepsUnsyncedOpen?: boolean;
+  /** Set for entries of this size that can be rebuilt: a bad sector is erased, and the read or write repeated. */
+  erasableEntryBytes?: number | undefined;
   /** Set if the files are in several directories, which must exist. */
   spread?: SegmentSpread | undefined;
 }
@@ -58,6 +59,7 @@ export class SegmentFiles {
   onReadError: ((error: unknown, offset: number, bytes: number) => void) | undefined;
   #files: Files;
   #open: OpenFiles;
+  readonly #erasableEntryBytes: number | undefined;
   /** Start of the first file; files follow at every `fileBytes`. */
   #startOffset = 0;
   #count = 0;
@@ -79,6 +81,7 @@ export class SegmentFiles {
     this.fileBytes = options.fileBytes;
     this.#files = options.files;
     this.#open = options.open;
+    this.#erasableEntryBytes = options.erasableEntryBytes;
   }
 
   /**
@@ -220,7 +223,18 @@ export class SegmentFiles {
       this.#kept.set(start, path);
       this.#open.pin(path);
     }
-    this.file(offset).writeAt(source, offset - start);
+    try {
+      this.file(offset).writeAt(source, offset - start);
+    } catch (error) {
+      if (!this.#erase(error, offset, source.length)) throw error;
+      this.file(offset).writeAt(source, offset - start);
+    }
+  }
+
+  /** @returns whether the call that has failed with `error` may succeed now */
+  #erase(error: unknown, offset: number, bytes: number): boolean {
+    return this.#erasableEntryBytes !== undefined && isMediumError(error) &&
+      eraseBadPages(this.file(offset), offset % this.fileBytes, bytes, this.#erasableEntryBytes);
   }
 
   /** Replaces damaged bytes within one file, without postponing the file's expiry. Durable after `sync`. */
@@ -264,6 +278,9 @@ export class SegmentFiles {
     try {
       return this.file(offset).readAt(target, offset % this.fileBytes);
     } catch (error) {
+      if (this.#erase(error, offset, target.length)) {
+        return this.file(offset).readAt(target, offset % this.fileBytes);
+      }
       this.onReadError?.(error, offset, target.length);
       throw error;
     }
@@ -482,10 +499,4 @@ export function removeSegmentFiles(files: Files, directory: string): void {
   for (const name of files.list(directory).filter((name) => SEGMENT_NAME.test(name))) {
     if (files.stat(join(directory, name))?.kind === "file") files.remove(join(directory, name));
   }
-}
-
-/** The end of the page that holds `offset`, or of its file. */
-export function pageEnd(offset: number, fileBytes: number): number {
-  const position = offset % fileBytes;
-  return offset + Math.min(PAGE_BYTES - position % PAGE_BYTES, fileBytes - position);
 }

@@ -158,7 +158,11 @@ export class BatchConsumeQueue {
     this.nextOffset = last === undefined ? 0 : last.baseOffset + last.messageCount;
     this.#maxOffset = this.nextOffset;
     this.#lastPhysicalEnd = last === undefined ? 0 : last.physicalOffset + last.size;
-    this.#minOffset = this.#realUnitFrom(this.#minUnit, entries.end)?.baseOffset ?? this.#maxOffset;
+    const first = this.#realUnitFrom(this.#minUnit, entries.end);
+    // Damaged units at the start may hold any earlier offset.
+    this.#minOffset = first !== undefined && first.index > this.#minUnit
+      ? 0
+      : first?.baseOffset ?? this.#maxOffset;
     entries.cutFiles(isClean);
   }
 
@@ -175,7 +179,14 @@ export class BatchConsumeQueue {
   /** Advances `minOffset` to the new start of the log. A fully expired queue keeps its end offset. */
   correctMinOffset(minPhysicalOffset: number): void {
     this.#minUnit = Math.max(this.#minUnit, this.entries.filesStart);
-    const { after } = this.#search((unit) => unit.physicalOffset < minPhysicalOffset);
+    const { before, after } = this.#search((unit) => unit.physicalOffset < minPhysicalOffset);
+    const expiredEnd = before === undefined ? this.#minUnit : before.index + 1;
+    if (after !== undefined && after.index > expiredEnd) {
+      // Damaged units stay in the queue, so that a read has them rebuilt.
+      this.#minUnit = expiredEnd;
+      this.#minOffset = Math.min(before === undefined ? this.#minOffset : endOf(before), after.baseOffset);
+      return;
+    }
     const first = after && this.#goodUnitFrom(after.index);
     this.#minUnit = after?.index ?? this.entries.end;
     this.#minOffset = first?.baseOffset ?? this.#maxOffset;

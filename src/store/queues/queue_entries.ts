@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { SmallSet } from "../../base/collections/small_set.ts";
 import { writeLong } from "../../protocol/message/record.ts";
-import { pageEnd, type SegmentFiles } from "../files/segment_files.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
 import { type ConsumeQueueExtension, writeTagsCode } from "./consume_queue_extension.ts";
 import { queueEnd, type QueueEndOptions } from "./queue_end.ts";
 
@@ -186,14 +186,9 @@ export class QueueEntries {
   /** Replaces damaged entries in the files; those in memory are left out. @throws I/O errors */
   overwrite(index: number, entries: Buffer): void {
     const segments = this.#segments;
-    const [start, writtenEnd] = [index * this.#entryBytes, this.#writtenEnd * this.#entryBytes];
-    if (start >= writtenEnd) return;
-    // A bad sector in the last page is replaced only together with the zeros after the entries.
-    const end = start + entries.length < writtenEnd
-      ? start + entries.length
-      : pageEnd(writtenEnd - 1, segments.fileBytes);
-    const bytes = Buffer.alloc(end - start);
-    entries.subarray(0, writtenEnd - start).copy(bytes);
+    const start = index * this.#entryBytes;
+    const end = Math.min(start + entries.length, this.#writtenEnd * this.#entryBytes);
+    const bytes = entries.subarray(0, Math.max(0, end - start));
     this.forgetCached();
     for (let at = Math.max(start, segments.minOffset); at < end; at += segments.bytesToFileEnd(at)) {
       segments.overwrite(bytes.subarray(at - start, at - start + segments.bytesToFileEnd(at)), at);

@@ -10,7 +10,8 @@ import { removeSegmentFiles, SegmentFiles } from "../files/segment_files.ts";
 import { StoreCorruptError } from "../types.ts";
 import type { AnyQueue } from "./any_queue.ts";
 import { BatchConsumeQueue } from "./batch_consume_queue.ts";
-import { ConsumeQueue } from "./consume_queue.ts";
+import { UNIT_BYTES } from "./batch_unit.ts";
+import { ConsumeQueue, ENTRY_BYTES } from "./consume_queue.ts";
 import { ConsumeQueueExtension } from "./consume_queue_extension.ts";
 
 const logger = getLogger(["rmq", "store"]);
@@ -26,6 +27,8 @@ export interface QueueFilesOptions {
   open: OpenFiles;
   /** Whether the last shutdown was clean. */
   isClean: boolean;
+  /** Whether damaged entries are rebuilt when they are read, so that bad sectors may be erased. */
+  isRepaired?: boolean;
   /** Existing extensions are read even if `areWritten` is false. */
   extensions?: { directory: string; fileBytes: number; areWritten: boolean };
   /** Queues of inner batches. */
@@ -80,7 +83,14 @@ export class QueueFiles {
   /** @throws StoreCorruptError for invalid files */
   load(isBatched: boolean, topic: string, queueId: number): SegmentFiles {
     const { directory, fileBytes } = this.#root(isBatched);
-    return this.#load(directory, fileBytes, topic, queueId);
+    const entryBytes = isBatched ? UNIT_BYTES : ENTRY_BYTES;
+    return this.#load(
+      directory,
+      fileBytes,
+      topic,
+      queueId,
+      this.#options.isRepaired ? entryBytes : undefined,
+    );
   }
 
   /** Like `load`, but removes invalid files, which can be rebuilt from the log. */
@@ -140,11 +150,17 @@ export class QueueFiles {
     return isBatched ? this.#options.batches : this.#options;
   }
 
-  #load(root: string, fileBytes: number, topic: string, queueId: number): SegmentFiles {
+  #load(
+    root: string,
+    fileBytes: number,
+    topic: string,
+    queueId: number,
+    erasableEntryBytes?: number,
+  ): SegmentFiles {
     const { files, open, isClean } = this.#options;
     const directory = join(root, topic, String(queueId));
     const unsyncedDirectories = isClean ? undefined : [root, dirname(directory), directory];
-    return SegmentFiles.load({ directory, fileBytes, files, open, unsyncedDirectories });
+    return SegmentFiles.load({ directory, fileBytes, files, open, unsyncedDirectories, erasableEntryBytes });
   }
 
   #extensionOf(topic: string, queueId: number, isNew: boolean): ConsumeQueueExtension | undefined {

@@ -96,6 +96,8 @@ export interface RecoveryResult {
   storeTimestampMs: number;
   /** Where the last message begins; -1 if none. */
   lastRecordOffset: number;
+  /** Damage has cost the log flushed messages at its end. */
+  hasLostEnd?: true;
 }
 
 /** @throws StoreCorruptError where going on would lose something that an operator can still save */
@@ -151,9 +153,9 @@ export function recover(options: RecoveryOptions): RecoveryResult {
   const scan = { startOffset: logFrom, before, checkBodyCrc, requireRecordCrc, mayBeTornAfterMs, onProgress };
   const end = scanLog(log, scan, onRecord);
   for (const queue of lacking) incomplete.add(queue);
-  refuseDamage(options, end);
+  const lacksFlushed = refuseDamage(options, end);
   report(log, end, isClean, startOffset);
-  reportLoss(options, end);
+  const hasLostEnd = reportLoss(options, end) || lacksFlushed;
   makeDurable(options, startOffset, end);
   const areWhole = settled?.areWhole() ?? true;
   if (!areWhole) {
@@ -175,7 +177,12 @@ export function recover(options: RecoveryOptions): RecoveryResult {
     if (queue.lastPhysicalEnd > end.endOffset) queue.recover(end.endOffset, false, isInLog(queue));
     queue.correctMinOffset(log.minOffset);
   }
-  return { endOffset: end.endOffset, storeTimestampMs, lastRecordOffset: end.lastRecordOffset };
+  return {
+    endOffset: end.endOffset,
+    storeTimestampMs,
+    lastRecordOffset: end.lastRecordOffset,
+    ...hasLostEnd && { hasLostEnd },
+  };
 }
 
 /** Whether rmq wrote the checkpoint. Files missing from its only log directory are lost, not elsewhere. */
@@ -374,13 +381,16 @@ function entryCheck(log: SegmentFiles, queue: AnyQueue): EntryCheck {
   };
 }
 
-/** @throws StoreCorruptError if flushed messages follow the apparent end of the log */
-function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
+/**
+ * @returns whether flushed messages are missing at the apparent end of the log
+ * @throws LogDamageError if flushed messages follow it
+ */
+function refuseDamage(options: RecoveryOptions, end: ScanEnd): boolean {
   const { log } = options;
   // Use only the log's time; the queues' time may have been reset for a rebuild.
   const durableMs = options.checkpoint.values.physicMsgTimestampMs;
   const settled = durableRecordOf(options.durableMarks, options.checkpoint);
-  if (end.storeTimestampMs >= durableMs && settled < end.endOffset) return;
+  if (end.storeTimestampMs >= durableMs && settled < end.endOffset) return false;
   const file = log.path(log.startOf(end.endOffset));
   const next = nextValidRecord(log, end.endOffset);
   // Leftovers of an earlier truncation are older than the last valid record.
@@ -404,6 +414,7 @@ function refuseDamage(options: RecoveryOptions, end: ScanEnd): void {
       time: new Date(durableMs).toISOString(),
     },
   );
+  return true;
 }
 
 /** The last file that starts at or before `knownEnd`, or else the first file. */
@@ -470,14 +481,15 @@ function lastDurableFile(log: SegmentFiles, durableMs: number, end = log.endOffs
   return log.minOffset;
 }
 
-/** After a clean shutdown the log can only have grown. */
-function reportLoss({ log, cleanStop }: RecoveryOptions, { endOffset }: ScanEnd): void {
-  if (cleanStop === undefined || endOffset >= cleanStop.logEnd) return;
+/** After a clean shutdown the log can only have grown. @returns whether it has shrunk */
+function reportLoss({ log, cleanStop }: RecoveryOptions, { endOffset }: ScanEnd): boolean {
+  if (cleanStop === undefined || endOffset >= cleanStop.logEnd) return false;
   logger.error(
     "{file}: the log ends at offset {endOffset}; it was left at {logEnd}, and the messages between are lost here. A " +
       "slave or a backup may have them: stop this broker and keep its store before anything else is tried",
     { file: log.path(log.startOf(endOffset)), endOffset, logEnd: cleanStop.logEnd },
   );
+  return true;
 }
 
 function report(log: SegmentFiles, end: ScanEnd, isClean: boolean, startOffset: number): void {

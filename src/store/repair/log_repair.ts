@@ -12,7 +12,8 @@ import type { Clock } from "../../base/loop/clock.ts";
 import { serially } from "../../base/loop/serially.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { FIXED_BYTES } from "../../protocol/message/record.ts";
-import { PAGE_BYTES, pageEnd, type SegmentFiles } from "../files/segment_files.ts";
+import { PAGE_BYTES, pageEnd } from "../files/bad_pages.ts";
+import type { SegmentFiles } from "../files/segment_files.ts";
 import type { LogRange } from "../read/damage_guard.ts";
 import { type IntactRun, LogBytes, type LogFormat, readablePrefix, type ReadLog } from "./log_bytes.ts";
 

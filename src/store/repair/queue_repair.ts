@@ -12,8 +12,6 @@ import type { RecordFrame } from "../../protocol/message/record.ts";
 import { isLightQueue } from "../dispatch/light_queues.ts";
 import { queueTagsCode } from "../dispatch/queue_tags.ts";
 import { isInQueues, propertyTextOf, targetsOf, topicOf } from "../dispatch/record_targets.ts";
-import { isMediumError } from "../files/files.ts";
-import { PAGE_BYTES } from "../files/segment_files.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { type BatchUnit, innerMessageCount, readUnit, UNIT_BYTES, writeUnit } from "../queues/batch_unit.ts";
 import { ENTRY_BYTES } from "../queues/consume_queue.ts";
@@ -45,18 +43,12 @@ export class QueueRepair {
   readonly #queue: AnyQueue;
   readonly #entryBytes: number;
   readonly #slices: Slices;
-  /** A disk may take seconds to give up on a sector, so each is tried once. */
-  readonly #badPages = new Set<number>();
 
   constructor(options: QueueRepairOptions, queue: AnyQueue) {
     this.#options = options;
     this.#queue = queue;
     this.#entryBytes = queue.isBatched ? UNIT_BYTES : ENTRY_BYTES;
     this.#slices = new Slices(options.clock);
-  }
-
-  get hasBadSector(): boolean {
-    return this.#badPages.size > 0;
   }
 
   /** @returns whether the entry of that message is sound afterwards @throws I/O errors */
@@ -113,9 +105,8 @@ export class QueueRepair {
       }
     });
     if (entries.cutCount !== cutCount) throw new Error("the queue was cut or deleted during its repair");
-    if (!this.hasBadSector && rebuilt.equals(Buffer.concat(old))) return;
+    if (rebuilt.equals(Buffer.concat(old))) return;
     entries.overwrite(first, rebuilt);
-    this.#badPages.clear();
     this.hasWritten = true;
     logger.warn("{topic}, queue {queueId}, was damaged; entries {first} to {last} are rebuilt from the log", {
       topic,
@@ -188,20 +179,12 @@ export class QueueRepair {
     };
   }
 
-  /** An entry's bytes; zeros if they can't be read. */
+  /** An entry's bytes; zeros if its file is too short. */
   async #read(index: number): Promise<Buffer> {
     if (this.#slices.isOver) await this.#slices.pause();
     this.#options.stopping.throwIfAborted();
-    const { entries } = this.#queue;
-    const position = index % entries.perFile * this.#entryBytes;
-    const page = index * this.#entryBytes - position % PAGE_BYTES;
     const bytes = Buffer.alloc(this.#entryBytes);
-    try {
-      if (!this.#badPages.has(page)) entries.read(index, 1).copy(bytes);
-    } catch (error) {
-      if (!isMediumError(error)) throw error;
-      this.#badPages.add(page);
-    }
+    this.#queue.entries.read(index, 1).copy(bytes);
     return bytes;
   }
 }

@@ -227,7 +227,6 @@ export class Repairs implements DamageGuard {
     if (isSound) return queue.isBatched && !repair.hasWritten ? { mayPass: true } : undefined;
     return {
       mayPass: this.log.damageIn(repair.searched).every(({ isLost }) => isLost),
-      reason: repair.hasBadSector ? "this disk does not keep the rebuilt entries" : undefined,
       covered: repair.covered,
     };
   }

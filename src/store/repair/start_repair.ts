@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Repairs the damage that has stopped recovery, before the store is open. */
+import { eraseBadPages, PAGE_BYTES } from "../files/bad_pages.ts";
 import { spreadOf } from "../files/log_directories.ts";
 import { OpenFiles } from "../files/open_files.ts";
 import { SegmentFiles } from "../files/segment_files.ts";
@@ -13,27 +14,34 @@ type StartOptions = Parameters<typeof spreadOf>[0] & Pick<LogRepairOptions, "clo
   readonly appendRecordCrc: boolean;
 };
 
+interface Opened {
+  readonly repairs: { readonly log: LogRepair };
+  readonly opened: { readonly recovered: { hasLostEnd?: true } };
+}
+
 /** Calls `open` again after each repair. Needs the directory's lock. @throws what `open` has thrown last */
-export async function openRepairing<T extends { repairs: { log: LogRepair } }>(
+export async function openRepairing<T extends Opened>(
   options: StartOptions,
   open: () => T,
 ): Promise<T> {
-  for (let repairCount = 0;;) {
+  for (let repairCount = 0, hasErasedEnd = false;;) {
     try {
-      const opened = open();
-      opened.repairs.log.repairCount = repairCount;
-      return opened;
+      const parts = open();
+      parts.repairs.log.repairCount = repairCount;
+      if (hasErasedEnd) parts.opened.recovered.hasLostEnd = true;
+      return parts;
     } catch (error) {
       if (!(error instanceof LogDamageError)) throw error;
-      const count = options.replicas === undefined ? 0 : await repair(options, error.range);
-      if (count === 0) throw error.cause ?? error;
-      repairCount += count;
+      const outcome = options.replicas && await repair(options, error.range);
+      if (outcome === undefined || (outcome === "ERASED" && hasErasedEnd)) throw error.cause ?? error;
+      hasErasedEnd ||= outcome === "ERASED";
+      repairCount++;
     }
   }
 }
 
-/** @returns how many ranges were repaired @throws I/O errors */
-async function repair(options: StartOptions, range: LogRange): Promise<number> {
+/** @returns undefined if nothing was changed @throws I/O errors */
+async function repair(options: StartOptions, range: LogRange): Promise<"FETCHED" | "ERASED" | undefined> {
   const { files, clock, replicas, commitLogDirectory: directory, commitLogFileBytes: fileBytes } = options;
   const open = new OpenFiles(files, OPEN_FILES);
   try {
@@ -49,8 +57,32 @@ async function repair(options: StartOptions, range: LogRange): Promise<number> {
       sync: (offset) => segments.file(offset).syncNow(),
     });
     await log.check(range);
-    return log.repairCount;
+    if (log.repairCount > 0) return "FETCHED";
+    // No later record can show that a member has this log's end. Replication compares the logs, and brings it back.
+    const [damage] = log.damaged;
+    if (damage?.endOffset !== segments.endOffset || !await isContinued(options, log, damage.startOffset)) {
+      return undefined;
+    }
+    const bytes = range.endOffset - range.startOffset;
+    return eraseBadPages(segments.file(range.startOffset), range.startOffset % fileBytes, bytes)
+      ? "ERASED"
+      : undefined;
   } finally {
     open.closeAll();
   }
+}
+
+/** Whether a member has the bytes of this file before `offset`, and more. */
+async function isContinued(
+  { replicas, commitLogFileBytes }: StartOptions,
+  log: LogRepair,
+  offset: number,
+): Promise<boolean> {
+  const bytes = Math.min(PAGE_BYTES, offset % commitLogFileBytes);
+  const own = await log.local.read(offset - bytes, bytes);
+  for (const { read } of await replicas?.list().catch(() => []) ?? []) {
+    const theirs = await read(offset - bytes, bytes + 1).catch(() => undefined);
+    if (theirs?.length === bytes + 1 && own.equals(theirs.subarray(0, bytes))) return true;
+  }
+  return false;
 }

@@ -403,7 +403,7 @@ export async function catchUpWithSlaves(options: CatchUpOptions): Promise<void> 
   // A range found missing earlier still counts if this broker has inherited its holder's address.
   if (slaves.length === 0 && before === undefined) return;
   const shown = [...registered.slaves, ...registered.masters];
-  const mayLackEnd = mayLackTail || hasNewDisk;
+  const mayLackEnd = mayLackTail || hasNewDisk || store.hasLostEnd;
   const configFile = (name: string) => new JsonFile(files, clock, join(storeDirectory, "config", name));
   const timers = new CopiedTimers(files, storeDirectory, configFile("timermetrics"));
   // `syncFromLastFile` applies to slaves only; a master fetches the whole log.

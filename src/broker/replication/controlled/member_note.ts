@@ -19,6 +19,8 @@ export interface StartFacts {
   readonly hadUnflushed: boolean;
   /** The broker has an id but no epochs, so its log may have been removed. */
   readonly lacksEpochs: boolean;
+  /** See `MessageStore.hasLostEnd`. */
+  readonly hasLostEnd?: boolean;
 }
 
 export class MemberNote {
@@ -26,7 +28,7 @@ export class MemberNote {
   #content: Content;
 
   /** Only a reboot loses unflushed bytes; those of a killed process stay in the page cache. @throws ConfigFileError */
-  constructor(file: JsonFile, { bootId, hadUnflushed, lacksEpochs }: StartFacts) {
+  constructor(file: JsonFile, { bootId, hadUnflushed, lacksEpochs, hasLostEnd }: StartFacts) {
     this.#file = file;
     const stored = file.load((object) => ({
       bootId: asText(object.bootId),
@@ -37,7 +39,8 @@ export class MemberNote {
       memberIds: asArray(object.memberIds).map((id) => asInteger(id, 0)),
     }));
     const wasRebooted = bootId === undefined || bootId !== stored?.bootId;
-    const mayLackEnd = (stored?.mayLackEnd ?? false) || lacksEpochs || (hadUnflushed && wasRebooted);
+    const mayLackEnd = (stored?.mayLackEnd ?? false) || lacksEpochs || hasLostEnd ||
+      (hadUnflushed && wasRebooted);
     this.#content = {
       bootId,
       mayLackEnd,

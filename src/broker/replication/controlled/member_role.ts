@@ -70,6 +70,7 @@ export class MemberRole {
       {
         bootId,
         hadUnflushed: settings.flushMode === "ASYNC" && !store.directory.wasLeftCleanly,
+        hasLostEnd: store.hasLostEnd,
         lacksEpochs: id !== undefined && epochs.entries.length === 0,
       },
     );

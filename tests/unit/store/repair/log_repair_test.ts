@@ -180,3 +180,17 @@ for (const [kind, damage] of Object.entries(SECTORS)) {
     assert.deepEqual(await bodiesOf(a.store, "T"), sent);
   });
 }
+
+test("an unreadable end of the log is left to replication, if another member has it", async () => {
+  const { a, b, sent } = await pair();
+  await a.store.close();
+  badPage(a.files, ...a.placeOf(a.store.writtenOffset - 1));
+  b.isDown = true;
+  await assert.rejects(a.open(), { code: "EIO" });
+  b.isDown = false;
+  await a.open();
+  assert.ok(a.store.hasLostEnd);
+  a.store.appendReplicated(a.store.replicatedOffset, await b.read(a.store.replicatedOffset, FILE_BYTES));
+  a.store.writeReplicated();
+  assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+});

@@ -34,6 +34,14 @@ const KINDS = {
 };
 
 for (const [name, { directory, fileBytes, entryBytes, options }] of Object.entries(KINDS)) {
+  test(`${name} whose first page is unreadable at the start loses nothing`, async () => {
+    const { a, sent } = await filled(options);
+    a.files = a.files.kill();
+    badPage(a.files, segmentPath(directory, 0), 0);
+    await a.open();
+    assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+  });
+
   test(`${name} with a bad sector anywhere is rebuilt while it serves, without another member`, async () => {
     const { a, sent } = await filled(options);
     for (let offset = 0; offset < 700 * entryBytes; offset += 1536) {
@@ -133,9 +141,22 @@ test("a repair that can't be written is reported and tried again", async () => {
   assert.deepEqual(await bodiesOf(a.store, "T"), sent);
 });
 
-test("a sector that stays unreadable fails its readers as before, and is reported", async () => {
+test("a sector that stays unreadable holds its readers, and is reported", async () => {
   const { a } = await filled();
   badEntry(a, "T", 0, 7);
-  await assert.rejects(bodiesOf(a.store, "T"), { code: "EIO" });
-  assert.match(a.store.repairs.damage[0].reason, /does not keep the rebuilt entries/);
+  await assert.rejects(bodiesOf(a.store, "T"), RepairPendingError);
+  assert.match(a.store.repairs.damage[0].reason, /EIO/);
 });
+
+for (const stop of ["no", "a clean", "an unclean"]) {
+  test(`an unreadable last page of a queue costs nothing, with ${stop} stop before its next write`, async () => {
+    const { a, sent } = await filled({}, 300);
+    if (stop === "an unclean") a.files = a.files.kill();
+    badPage(a.files, FIRST_FILE, 299 * 20);
+    if (stop !== "no") await a.open();
+    sent.push(...await a.send(5, 10));
+    await a.open();
+    assert.ok(a.store.directory.wasStoppedCleanly);
+    assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+  });
+}
