@@ -26,7 +26,7 @@ const POLL_MS = 500;
 const ATTEMPTS = 5;
 const RETRY_MS = 2000;
 
-/** Called after each look that finds something missing. @returns true if it has acted, and the wait begins anew */
+/** Called after each failed readiness check. @returns true if it has acted, which restarts the wait */
 export type OnWait = (reason: string) => Promise<boolean> | void;
 
 /** Shows the reason for a wait on one line, for as long as the wait lasts. @param act see `OnWait` */

@@ -231,7 +231,7 @@ describe("no election follows from", () => {
   }
 });
 
-test("calm sets are seldom read, and a master's death ends the calm at once", async () => {
+test("healthy sets are polled slowly until a master dies", async () => {
   const group = await Group.running();
   let readCount = 0;
   group.outcome = (_, operation) => {
@@ -248,7 +248,7 @@ test("calm sets are seldom read, and a master's death ends the calm at once", as
   assert.ok(readCount >= 3 * 10, `${readCount} reads`);
 });
 
-test("a new epoch in a heartbeat ends the calm of the controllers that did not decide", async () => {
+test("a new epoch in a heartbeat ends the slow polling of the controllers that did not decide", async () => {
   const group = await Group.running();
   await group.brokers[1].elect({ designateElect: true });
   group.brokers[1].says = { epoch: 2 };

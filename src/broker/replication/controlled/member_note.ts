@@ -1,16 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** `rmq/member.json`: what a member must remember about itself across restarts. */
-import { asArray, asInteger, asText } from "../../../protocol/bodies/json_fields.ts";
+import { type ContentOf, decoderOf, OwnFiles } from "../../../store/files/own_files.ts";
 import type { JsonFile } from "../../state/json_file.ts";
 
-interface Content {
-  readonly bootId: string | undefined;
-  readonly mayLackEnd: boolean;
-  readonly masterEpoch: number;
-  readonly lacksUntilMs: number;
-  readonly isIntact: boolean;
-  readonly memberIds: readonly number[];
-}
+type Content = ContentOf<typeof OwnFiles.member>;
 
 export interface StartFacts {
   /** Undefined if the system has none. */
@@ -30,14 +23,7 @@ export class MemberNote {
   /** Only a reboot loses unflushed bytes; those of a killed process stay in the page cache. @throws ConfigFileError */
   constructor(file: JsonFile, { bootId, hadUnflushed, lacksEpochs, hasLostEnd }: StartFacts) {
     this.#file = file;
-    const stored = file.load((object) => ({
-      bootId: asText(object.bootId),
-      mayLackEnd: object.mayLackEnd === true,
-      masterEpoch: asInteger(object.masterEpoch, 0),
-      lacksUntilMs: asInteger(object.lacksUntilMs, 0),
-      isIntact: object.isIntact === true,
-      memberIds: asArray(object.memberIds).map((id) => asInteger(id, 0)),
-    }));
+    const stored = file.load(decoderOf(OwnFiles.member));
     const wasRebooted = bootId === undefined || bootId !== stored?.bootId;
     const mayLackEnd = (stored?.mayLackEnd ?? false) || lacksEpochs || hasLostEnd ||
       (hadUnflushed && wasRebooted);

@@ -5,6 +5,7 @@ import type { Clock } from "../../../base/loop/clock.ts";
 import type { ControllerApi } from "../../../requests/controller_api.ts";
 import type { BrokerSettings } from "../../../config/broker_settings.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
+import { OwnFiles, ownPath } from "../../../store/files/own_files.ts";
 import type { MasterStream, Network } from "../log_shipping/mod.ts";
 import { CLOSED_STREAM } from "../log_shipping/controlled/master_stream.ts";
 import { planSetAside } from "../../../store/checkpoint/set_aside.ts";
@@ -66,7 +67,7 @@ export class MemberRole {
     const epochs = new EpochFile(files, epochPath(settings), store);
     this.epochs = epochs;
     this.note = new MemberNote(
-      new JsonFile(files, clock, join(settings.storeDirectory, "rmq", "member.json")),
+      new JsonFile(files, clock, ownPath(settings.storeDirectory, OwnFiles.member)),
       {
         bootId,
         hadUnflushed: settings.flushMode === "ASYNC" && !store.directory.wasLeftCleanly,
