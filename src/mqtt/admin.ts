@@ -127,7 +127,7 @@ export function moveSessions({ departures }: State, { action, takers, sets }: Mo
 
 /** What this master has of a master's messages, once it has tried to catch up. */
 export async function copiesOf(state: State, master: string): Promise<MqttCopies> {
-  const { peers, clock, counts, settings, filters } = state;
+  const { peers, clock, counts, settings, filters, topics, mapping } = state;
   if (master === settings().brokerName) return { isBehind: false, retainedCount: counts.retainedMessages };
   if (!settings().mqttCluster) return { isBehind: false, retainedCount: 0 };
   let hasAll = false;
@@ -139,5 +139,11 @@ export async function copiesOf(state: State, master: string): Promise<MqttCopies
     hasAll = peer !== undefined && !peer.isDown;
   };
   await atMost(clock, CATCH_UP_MS, catchUp().catch(() => {}));
-  return { isBehind: !hasAll && filters.tree.size > 0, retainedCount: hasAll ? counts.retainedMessages : 0 };
+  if (!hasAll) return { isBehind: filters.tree.size > 0, retainedCount: 0 };
+  const named = new Set<string | undefined>();
+  await eachSliced(clock, filters.tree.values(), ({ namedTopic }) => {
+    named.add(namedTopic === undefined || topics.get(namedTopic) ? namedTopic : mapping.defaultTopic);
+  });
+  const subscribedTopics = [...named].filter((topic) => topic !== undefined);
+  return { isBehind: false, retainedCount: counts.retainedMessages, subscribedTopics };
 }

@@ -4,6 +4,7 @@ import { inParallel } from "../../base/loop/in_parallel.ts";
 import { rmqCommand } from "../../base/text/command_line.ts";
 import { printable } from "../../base/text/printable.ts";
 import { MIRROR_COUNT } from "../../protocol/bodies/mirror.ts";
+import type { MqttCopies } from "../../protocol/bodies/mqtt_sessions.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
 import { RESERVE_TIME, retentionMsOf, retentionText } from "../../protocol/retention.ts";
 import { isSystemGroup, PROBE_TOPIC } from "../../protocol/topic_name.ts";
@@ -27,6 +28,8 @@ const PROTOCOLS = new Map([["grpcAddress", "gRPC"], ["amqpAddress", "AMQP"], ["m
 interface Master extends Broker {
   readonly info: ReadonlyMap<string, string>;
   readonly topics: ReadonlyMap<string, TopicConfig>;
+  /** What it has of the leaving master. */
+  readonly mqtt: MqttCopies | undefined;
 }
 
 interface Removal {
@@ -43,9 +46,9 @@ export async function contentsOf(cluster: Cluster, name: string): Promise<string
   const leaving = masters.find((one) => one.name === name);
   if (leaving === undefined) return ["it has no master, so its messages are unknown"];
   const staying = masters.filter((one) => one !== leaving && one.cluster === leaving.cluster);
-  const [master, ...others] = await inParallel([leaving, ...staying], async (broker) => {
-    return { ...broker, info: await runtimeInfo(broker), topics: await topicConfigs(broker) };
-  });
+  // The others catch up when they are asked, so they then have what the leaving master has reported.
+  const master = await inspect(leaving, name);
+  const others = await inParallel(staying, (broker) => inspect(broker, name));
   const removal = { cluster, master, others, settings: parseSettings(await brokerConfig(master)) };
   const isDrained = (await drainedBrokers(cluster)).includes(name);
   return [
@@ -59,6 +62,12 @@ export async function contentsOf(cluster: Cluster, name: string): Promise<string
     ...await uncopiedForMqtt(removal),
     ...onlyPorts(removal),
   ].map(printable);
+}
+
+async function inspect(broker: Broker, leavingName: string): Promise<Master> {
+  const info = await runtimeInfo(broker);
+  const mqtt = info.has("mqttAddress") ? await mqttCopies(broker, leavingName) : undefined;
+  return { ...broker, info, topics: await topicConfigs(broker), mqtt };
 }
 
 /** Unlike a drain, this also counts the groups that are offline. */
@@ -135,7 +144,8 @@ async function neededMessages(
     return [`${messages} are to be kept for ${retentionText(retention)}`];
   }
   const [here, ...elsewhere] = await inParallel([master, ...others], (one) => readersOf(one, config));
-  if (here.length === 0) return [`no group has read ${messages}`];
+  const isReadOverMqtt = others.some(({ mqtt }) => mqtt?.subscribedTopics?.includes(topic));
+  if (here.length === 0 && !isReadOverMqtt) return [`no group has read ${messages}`];
   return [...new Set(elsewhere.flat())].filter((group) => !here.includes(group))
     .map((group) => `the group ${group} has not read ${messages}`);
 }
@@ -166,18 +176,14 @@ async function sessionsOfMqtt(master: Master): Promise<string[]> {
   return sessions?.total ? [`it has ${sessions.total} MQTT sessions; run \`${command}\``] : [];
 }
 
-/** Masters copy messages and retained messages from each other, and each that is asked here catches up first. */
 async function uncopiedForMqtt({ cluster, master, others }: Removal): Promise<string[]> {
-  const copiesOn = async (one: Master) =>
-    one.info.has("mqttAddress") ? await mqttCopies(one, master.name) : undefined;
-  const ownCount = (await copiesOn(master))?.retainedCount ?? 0;
-  const copies = await inParallel(others, copiesOn);
-  const uncopiedCount = ownCount - Math.max(0, ...copies.map((one) => one?.retainedCount ?? 0));
+  const [ownCount, ...counts] = [master, ...others].map(({ mqtt }) => mqtt?.retainedCount ?? 0);
+  const uncopiedCount = ownCount - Math.max(0, ...counts);
   const servesMqtt = [master, ...others].some(({ info }) => info.has("mqttAddress"));
   const absent = servesMqtt ? await cluster.noteAbsences({ cluster: master.cluster }) : [];
   return [
     ...uncopiedCount > 0 ? [`no other set has ${uncopiedCount} of its retained MQTT messages`] : [],
-    ...[...others.filter((_, index) => copies[index]?.isBehind), ...absent]
+    ...[...others.filter(({ mqtt }) => mqtt?.isBehind), ...absent]
       .map(({ name }) => `${name} has not copied its messages for MQTT subscribers`),
   ];
 }

@@ -70,4 +70,6 @@ export interface MqttCopies {
   readonly isBehind: boolean;
   /** All of its retained messages; 0 if it has not caught up with that master. */
   readonly retainedCount: number;
+  /** The topics that its subscribers name, if it has caught up with another master. */
+  readonly subscribedTopics?: readonly string[];
 }

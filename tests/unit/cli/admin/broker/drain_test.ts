@@ -36,3 +36,12 @@ mastersTest("a drain names the retained MQTT messages that no other set has", []
   const { remaining } = await new Rmq(set.nameServer.address).json(...DRAIN, "--move-sessions");
   assert.equal(remaining.at(-1), "no other set has 2 of its retained MQTT messages");
 });
+
+mastersTest("a set is empty once its sessions have moved with their messages", [], async ({ set, b }) => {
+  const rmq = new Rmq(set.nameServer.address);
+  await rmq.ok("topic", "create", "t");
+  const device = await connect(b, "device", { ...KEPT, acknowledges: false });
+  await device.subscribe("t/#");
+  await device.publish("t/x", "unacknowledged", { retain: true });
+  assert.match(await rmq.ok(...DRAIN, "--move-sessions"), /Moved 1 MQTT session .*\nbroker-b is empty/);
+});
