@@ -56,6 +56,7 @@ type FollowedLog = Pick<
   | "dispatchedOffset"
   | "maxPhysicalOffset"
   | "nextLogFileOffset"
+  | "repairs"
   | "onWatermark"
   | "onLoss"
   | "readLog"

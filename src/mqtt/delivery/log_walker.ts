@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Visits the visible records of the log in order, a block at a time. It logs and skips what is damaged. */
+/** Visits the visible records of the log in order, a block at a time. It logs and skips what can't be repaired. */
 import { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";
 import {
@@ -31,6 +31,7 @@ export class LogWalker {
   #block: Buffer | undefined;
   /** Set from an error or damage until the next good record, so that it is logged once. */
   #isInTrouble = false;
+  #isSkipping = false;
 
   constructor(store: Broker["store"]) {
     this.#store = store;
@@ -69,6 +70,7 @@ export class LogWalker {
         this.offset = fileEnd;
       } else if (typeof frame !== "string" && frame.physicalOffset === this.offset) {
         this.#isInTrouble = false;
+        this.#isSkipping = false;
         try {
           visit(bytes, frame, at);
         } finally {
@@ -77,6 +79,8 @@ export class LogWalker {
       } else if (frame === "TRUNCATED" && (at > 0 || this.#makeRoom(bytes, restOfFile))) {
         return;
       } else {
+        if (!this.#isSkipping) this.#store.repairs.holdWalkAt(this.offset);
+        this.#isSkipping = true;
         this.complain(`it is damaged (${typeof frame === "string" ? frame : "MISPLACED"}) and is skipped`);
         this.offset++;
       }

@@ -150,7 +150,7 @@ export class Packs {
   }
 
   #linesOf(pack: Pack): Map<string, string> {
-    pack.content ??= contentOf(pack, this.#store.readMessage(pack.place[0]));
+    pack.content ??= contentOf(pack, this.#store.readMessage(...pack.place));
     const content = pack.content;
     if (content instanceof Map) return content;
     const lines = content.toString().split("\n");

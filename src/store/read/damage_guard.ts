@@ -18,14 +18,16 @@ export interface EntryPlace {
 /** What may be damaged: a range of the log, a queue entry, or either. */
 export interface Suspect {
   readonly range?: LogRange;
-  /** The reader expects the range to be exactly one record. */
-  readonly isRecord?: boolean;
+  /** What the reader expects there: exactly one record, or the start of any. It may be mistaken. */
+  readonly expected?: "record" | "boundary";
   readonly entry?: EntryPlace | undefined;
 }
 
 export interface DamageGuard {
   /** Starts a repair. Returns only if the reader need not wait for one. @throws RepairPendingError */
   hold(suspect: Suspect): void;
+  /** `hold`, for a reader that walks the log and finds no record where the previous one has ended. */
+  holdWalkAt(offset: number): void;
 }
 
 /** A later read may succeed. Its `code` makes readers treat it like a bad sector: see `isMediumError`. */
@@ -54,5 +56,5 @@ export function recordSuspect(
 ): Suspect {
   const agrees = bytes !== undefined && plausibleLength(bytes, physicalOffset) === size;
   const range = { startOffset: physicalOffset, endOffset: physicalOffset + size };
-  return { range, isRecord: true, entry: agrees ? undefined : entry };
+  return { range, expected: "record", entry: agrees ? undefined : entry };
 }

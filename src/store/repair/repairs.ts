@@ -121,6 +121,10 @@ export class Repairs implements DamageGuard {
     throw new RepairPendingError(place, check?.verdict?.reason, check?.verdict ? undefined : check?.done);
   }
 
+  holdWalkAt(offset: number): void {
+    this.hold({ range: { startOffset: offset, endOffset: offset + 1 }, expected: "boundary" });
+  }
+
   /** Checks a part of the log in the background. */
   suspect(range: LogRange): void {
     if (this.#timer !== undefined && this.log.damageIn(range).length === 0) this.#check({ range });
@@ -200,17 +204,20 @@ export class Repairs implements DamageGuard {
   }
 
   /** @returns undefined if the place can be read again */
-  async #repair({ range, entry, isRecord }: Suspect): Promise<Verdict | undefined> {
+  async #repair({ range, entry, expected }: Suspect): Promise<Verdict | undefined> {
     if (range !== undefined) {
       await this.log.check(range);
       // `hold` answers for a damaged range.
       if (this.log.damageIn(range).length > 0) return undefined;
     }
     if (entry !== undefined) return await this.#queuesInOrder(() => this.#repairEntry(entry));
-    if (!isRecord || range === undefined) return undefined;
+    if (expected === undefined || range === undefined) return undefined;
     // The log is intact, so a reader that expects another record there is mistaken.
-    const found = (await this.log.local.recordAt(range.startOffset))?.frames[0];
-    return found?.totalBytes === range.endOffset - range.startOffset ? undefined : { mayPass: true };
+    const { frames, startOffset, endOffset } = await this.log.local.runAt(range.startOffset, Infinity);
+    const isThere = expected === "record"
+      ? frames[0]?.totalBytes === range.endOffset - startOffset
+      : endOffset > startOffset;
+    return isThere ? undefined : { mayPass: true };
   }
 
   async #repairEntry({ queue, queueOffset }: NonNullable<Suspect["entry"]>): Promise<Verdict | undefined> {

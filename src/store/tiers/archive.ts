@@ -18,6 +18,7 @@ import { SysFlag } from "../../protocol/message/sys_flag.ts";
 import type { BeginDeletion } from "../types.ts";
 import { tiersNotePath } from "../checkpoint/store_contents.ts";
 import { type Files, isMediumError } from "../files/files.ts";
+import { type DamageGuard, RepairPendingError } from "../read/damage_guard.ts";
 import { LINK_BYTES, linkOf } from "../log/log_link.ts";
 import { type Anchor, chainBefore, loadContents, saveContents, SegmentIndex } from "./segment_index.ts";
 import {
@@ -62,6 +63,7 @@ export interface ArchiveOptions extends LifetimesOptions, RetentionNoteOptions, 
   readonly files: Files;
   readonly storeDirectory: string;
   readonly cleanIntervalMs: number;
+  readonly reader?: { readonly guard?: DamageGuard | undefined };
   readonly isCopy: () => boolean;
   readonly beginDeletion: BeginDeletion;
 }
@@ -184,6 +186,7 @@ export class Archive {
   #upload(name: SegmentName, held: ReadonlySet<string>): Promise<Contents> {
     const { log, objects, clock, retention } = this.#options;
     return uploadData({
+      guard: this.#options.reader?.guard,
       log,
       objects,
       clock,
@@ -298,7 +301,9 @@ export class Archive {
         });
       }
       this.#failure = messageOf(error);
-      if (isMediumError(error)) this.#pausedUntilMs = clock.monotonicMs() + BAD_SECTOR_PAUSE_MS;
+      if (isMediumError(error) && !(error instanceof RepairPendingError)) {
+        this.#pausedUntilMs = clock.monotonicMs() + BAD_SECTOR_PAUSE_MS;
+      }
     }).finally(() => {
       this.#round = undefined;
     });

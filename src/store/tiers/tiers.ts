@@ -28,7 +28,7 @@ const SEARCH_WIDTH = 16;
 const MAX_SEARCHES = 4;
 
 export interface TiersOptions extends ArchiveOptions {
-  readonly reader: Pick<QueueReader, "get">;
+  readonly reader: Pick<QueueReader, "get" | "guard">;
   readonly lookup: Pick<MessageLookup, "offsetByTime" | "queryByKey">;
   /** Whether queues may still point into deleted log files. */
   readonly isExpiring: () => boolean;

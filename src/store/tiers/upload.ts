@@ -15,6 +15,7 @@ import type { CommitLog } from "../log/commit_log.ts";
 import { MAGIC_PREFIX } from "../log/log_scan.ts";
 import { plausibleLength } from "../log/record_head.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
+import type { DamageGuard } from "../read/damage_guard.ts";
 import {
   BLOCK_BYTES,
   type Contents,
@@ -42,6 +43,7 @@ const RECORD_NUMBERS = 6;
 export interface UploadOptions {
   readonly log: Pick<CommitLog, "copyAsync" | "fileBytes" | "fileOf">;
   readonly objects: ObjectStore;
+  readonly guard?: DamageGuard | undefined;
   readonly clock: Clock;
   readonly placementOf: (topic: string) => Placement;
   /** See `KeepRules`. */
@@ -167,6 +169,7 @@ class Upload {
           continue;
         }
       }
+      this.#options.guard?.holdWalkAt(offset + at);
       this.#damagedAt ??= offset + at;
       const magicAt = bytes.indexOf(MAGIC_PREFIX, at + MAGIC_AT + 1);
       at = magicAt < 0 ? Math.max(at + 1, bytes.length - BLANK_BYTES + 1) : magicAt - MAGIC_AT;

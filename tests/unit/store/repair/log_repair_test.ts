@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { LogWalker } from "../../../../src/mqtt/delivery/log_walker.ts";
 import type { StoreOptions } from "../../../../src/store/message_store.ts";
 import { RepairPendingError } from "../../../../src/store/read/damage_guard.ts";
 import { badPage, badRecord } from "../../../harness/bad_sector.ts";
@@ -193,4 +194,17 @@ test("an unreadable end of the log is left to replication, if another member has
   a.store.appendReplicated(a.store.replicatedOffset, await b.read(a.store.replicatedOffset, FILE_BYTES));
   a.store.writeReplicated();
   assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+});
+
+test("MQTT's walk through the log waits for a repair, and gets on from an offset within a record", async () => {
+  const { a } = await pair();
+  a.rot(a.offsetOf(70), 512);
+  const walker = new LogWalker(a.store);
+  walker.offset = 1;
+  let count = 0;
+  for (let steps = 0; walker.offset < a.store.dispatchedOffset; steps++) {
+    assert.ok(steps < 20);
+    await walker.step(() => count++)?.catch((error: RepairPendingError) => error.attempt);
+  }
+  assert.equal(count, 119);
 });

@@ -18,6 +18,7 @@ import { tagsCodeOf } from "../../../../src/protocol/message/java_string.ts";
 import { decodeRecords } from "../../../../src/protocol/message/records.ts";
 import { diskFiles } from "../../../../src/store/files/disk_files.ts";
 import type { MessageStore } from "../../../../src/store/message_store.ts";
+import { firstLogFile, rotText } from "../../../harness/bad_sector.ts";
 import { logged } from "../../../harness/logged.ts";
 import { bodiesOf, draft, openStore, recordsOf } from "../../../harness/store.ts";
 import { Site } from "./tiered_store.ts";
@@ -255,6 +256,26 @@ test("damage on the disk costs one message; damage in object storage stops the r
     flip(join(data, readdirSync(data).find((name) => name.startsWith("0-"))!), 100);
     store = await site.open();
     await assert.rejects(read(store, "T", 0), /is damaged/);
+  }));
+
+test("an upload waits for the repair of a damaged message", () =>
+  Site.with(async (site) => {
+    const plain = await openStore(site.path("store"), { clock: site.clock });
+    const sent = await site.send(plain, "T", "rotting", 20);
+    await site.roll(plain);
+    await plain.close();
+    const intact = readFileSync(firstLogFile(site.path("store")));
+    rotText(site.path("store"), sent[7]);
+    const other = {
+      address: "other",
+      read: (offset: number, bytes: number) => Promise.resolve(intact.subarray(offset, offset + bytes)),
+    };
+    const store = await site.open("store", {
+      replicas: { areExpected: true, list: () => Promise.resolve([other]) },
+    });
+    store.repairs.start();
+    await site.expire(store);
+    assert.deepEqual(await bodiesOf(store, "T"), sent);
   }));
 
 test("a batch is returned whole for any offset in it", () =>
