@@ -8,6 +8,9 @@ export const DEPLOY_GUARD = "deploy.guard";
 /** How long the subscriptions of a member count after it has lost its connection. Java reports them every 30 s. */
 export const RECONNECT_MS = 45_000;
 
+/** A field of UNREGISTER_CLIENT from a proxy: a client that it stood for has lost its connection. */
+export const MAY_RECONNECT_FIELD = "mayReconnect";
+
 /** Bounds the filters of a group that are compared with each other, and evaluated for each message. */
 export const MAX_FILTERS = 16;
 

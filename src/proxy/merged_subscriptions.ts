@@ -32,6 +32,10 @@ export class MergedSubscriptions {
     this.#awaited.set(consumer.groupName, new Map(others).set(clientId, { consumer, untilMs }));
   }
 
+  awaits(group: string): boolean {
+    return Boolean(this.#awaited.get(group)?.size);
+  }
+
   /** One consumer for each group of the connected ones. */
   merge(connected: readonly ConsumerData[]): ConsumerData[] {
     const byGroup = Map.groupBy(connected, ({ groupName }) => groupName);

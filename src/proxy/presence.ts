@@ -161,7 +161,7 @@ export class Presence {
     if (this.#isChanged) this.#toldMs = this.#clock.monotonicMs();
     this.#isChanged = false;
     this.#schedule(HEARTBEAT_MS);
-    void this.#registrations.update(this.#groupsByBroker());
+    void this.#registrations.update(this.#groupsByBroker(), (group) => this.#merged.awaits(group));
   }
 
   #groupsByBroker(): Map<string, Groups> {

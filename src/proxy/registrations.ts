@@ -4,6 +4,7 @@ import type { DelegatingClient } from "../access/lending.ts";
 import { getLogger } from "@logtape/logtape";
 import { newProxyId } from "../requests/heartbeats.ts";
 import { type ConsumerData, encodeHeartbeat } from "../protocol/bodies/heartbeat.ts";
+import { MAY_RECONNECT_FIELD } from "../protocol/deploy_guard.ts";
 import { unregisterClientRequest } from "../protocol/headers/client.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseCode } from "../protocol/response_code.ts";
@@ -47,8 +48,9 @@ export class Registrations {
    * Never rejects. A failed request needs no retry: the next update repeats it, and a closed connection
    * unregisters.
    * @param wanted by the broker's address
+   * @param mayReconnect whether a consumer group has left because a client has lost its connection
    */
-  async update(wanted: ReadonlyMap<string, Groups>): Promise<void> {
+  async update(wanted: ReadonlyMap<string, Groups>, mayReconnect = (_group: string) => false): Promise<void> {
     const sent: Promise<void>[] = [];
     for (const address of new Set([...this.#told.keys(), ...wanted.keys()])) {
       if (this.isExempt(address)) continue;
@@ -59,7 +61,10 @@ export class Registrations {
       shares.forEach((share, at) => {
         this.#clients[at] ??= this.#connect();
         const client = this.#clients[at];
-        const requests = [...this.#unregistrations(before[at] ?? share, share), ...this.#heartbeats(share)];
+        const requests = [
+          ...this.#unregistrations(before[at] ?? share, share, mayReconnect),
+          ...this.#heartbeats(share),
+        ];
         for (const request of requests) sent.push(this.#send(client, address, request));
       });
     }
@@ -93,10 +98,17 @@ export class Registrations {
     for (const batch of batchesOf(consumers.values())) yield request([], batch);
   }
 
-  *#unregistrations(told: Groups, wanted: Groups): Generator<OutgoingRequest> {
+  *#unregistrations(
+    told: Groups,
+    wanted: Groups,
+    mayReconnect: (group: string) => boolean,
+  ): Generator<OutgoingRequest> {
     const request = (producerGroup: string | undefined, consumerGroup: string | undefined) => ({
       code: RequestCode.UNREGISTER_CLIENT,
-      fields: unregisterClientRequest.encode({ clientID: this.#clientId, producerGroup, consumerGroup }),
+      fields: {
+        ...unregisterClientRequest.encode({ clientID: this.#clientId, producerGroup, consumerGroup }),
+        ...consumerGroup !== undefined && mayReconnect(consumerGroup) && { [MAY_RECONNECT_FIELD]: "true" },
+      },
     });
     for (const group of told.producers) if (!wanted.producers.has(group)) yield request(group, undefined);
     for (const group of told.consumers.keys()) {

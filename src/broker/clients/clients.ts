@@ -192,9 +192,9 @@ export class Clients {
   }
 
   /** @param notifies whether the group wants membership notifications */
-  unregisterConsumer(group: string, connection: Connection, notifies: boolean): void {
+  unregisterConsumer(group: string, connection: Connection, notifies: boolean, mayReconnect = false): void {
     this.#connections.get(connection.id)?.consumers.delete(group);
-    this.#removeConsumer(group, connection, notifies);
+    this.#removeConsumer(group, connection.id, notifies, mayReconnect);
   }
 
   /** Undefined if the group has no members. */
@@ -319,7 +319,8 @@ export class Clients {
     if (groups === undefined) return;
     this.#connections.delete(connection.id);
     for (const group of groups.producers) this.#removeProducer(group, connection.id);
-    for (const group of groups.consumers) this.#removeConsumer(group, connection, true);
+    // A gRPC client that shuts down leaves before its stream closes.
+    for (const group of groups.consumers) this.#removeConsumer(group, connection.id, true, connection.closed);
   }
 
   #removeProducer(group: string, connectionId: number): void {
@@ -340,9 +341,9 @@ export class Clients {
     this.#producersById.delete(clientId);
   }
 
-  #removeConsumer(name: string, connection: Connection, notifies: boolean): void {
+  #removeConsumer(name: string, connectionId: number, notifies: boolean, mayReconnect: boolean): void {
     const group = this.#consumers.get(name);
-    const member = group?.remove(connection);
+    const member = group?.remove(connectionId, mayReconnect);
     if (group === undefined || member === undefined) return;
     if (group.table.isEmpty) {
       this.#consumers.delete(name);
@@ -554,11 +555,11 @@ class ConsumerGroup implements OnlineGroup {
     return hasChanged;
   }
 
-  remove({ id, closed }: Connection): GroupMember | undefined {
+  remove(id: number, mayReconnect: boolean): GroupMember | undefined {
     const member = this.table.remove(id);
     if (member === undefined) return undefined;
     this.#sharedIds.remove(id);
-    this.wanted.remove(id, closed && this.#clients.hasGuard(this.name) ? member.clientId : undefined);
+    this.wanted.remove(id, mayReconnect && this.#clients.hasGuard(this.name) ? member.clientId : undefined);
     return member;
   }
 

@@ -188,8 +188,8 @@ export class GroupSubscriptions {
     const used = [...this.#used.values()];
     const connected = used.filter(({ memberCount }) => memberCount > 0).map(({ set }) => set);
     this.sets = used.slice(0, MAX_FILTERS).map(({ set }) => set);
-    this.connectedSets = connected.filter((set) => this.sets.includes(set));
-    this.#updateLatest(byTopic(connected));
+    this.connectedSets = this.sets.filter(({ key }) => this.#used.get(key)!.memberCount > 0);
+    this.#updateLatest(connected);
     this.#updateTopics(byTopic(this.sets));
     const wasMixed = this.isMixed;
     const isMixed = new Set(this.sets.flatMap(({ text }) => text || [])).size > 1 ||
@@ -198,16 +198,17 @@ export class GroupSubscriptions {
     if (isMixed || wasMixed) this.#onMixedChange();
   }
 
-  #updateLatest(connected: ReadonlyMap<string, readonly Subscription[]>): void {
+  #updateLatest(connected: readonly SubscriptionSet[]): void {
     for (const [topic, { text, subVersion }] of this.latest) {
-      const filters = connected.get(topic);
-      if (filters === undefined) {
+      if (connected.findLast((set) => set.of(topic).some((filter) => filter.text === text))) continue;
+      const filter = connected.findLast((set) => set.byTopic.has(topic))?.of(topic)[0];
+      if (filter === undefined) {
         this.latest.delete(topic);
-        if (connected.size > 0) {
+        if (connected.length > 0) {
           logger.warn("{group} no longer subscribes to {topic}", { group: this.#group, topic });
         }
-      } else if (!filters.some((filter) => filter.text === text)) {
-        this.latest.set(topic, new Subscription({ ...filters.at(-1)!, subVersion }));
+      } else {
+        this.latest.set(topic, new Subscription({ ...filter, subVersion }));
       }
     }
   }

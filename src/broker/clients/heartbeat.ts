@@ -10,6 +10,7 @@ import {
   type Heartbeat,
 } from "../../protocol/bodies/heartbeat.ts";
 import { Perm, TopicSysFlag } from "../../protocol/bodies/topic_config.ts";
+import { MAY_RECONNECT_FIELD } from "../../protocol/deploy_guard.ts";
 import { heartbeatResponse, unregisterClientRequest } from "../../protocol/headers/client.ts";
 import { LANGUAGES } from "../../protocol/language.ts";
 import { retryTopicOf } from "../../protocol/message/retry_topic.ts";
@@ -213,7 +214,12 @@ function handleUnregister({ clients, groups }: HeartbeatOptions, request: Reques
   if (producerGroup) clients.unregisterProducer(producerGroup, request.connection);
   if (consumerGroup) {
     const notifies = groups.get(consumerGroup)?.notifyConsumerIdsChangedEnable ?? true;
-    clients.unregisterConsumer(consumerGroup, request.connection, notifies);
+    clients.unregisterConsumer(
+      consumerGroup,
+      request.connection,
+      notifies,
+      request.fields?.[MAY_RECONNECT_FIELD] !== undefined,
+    );
   }
   return OK;
 }

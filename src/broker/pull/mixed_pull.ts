@@ -45,6 +45,8 @@ export class MixedPull {
 
   /** The filter to read with, in place of the pull's own. */
   widen(filter: MessageFilter | undefined): MessageFilter | undefined {
+    // With `filterSupportRetry`, the filter of retries is that of any one member.
+    if (isRetryTopic(this.#subscription.topic)) return undefined;
     const filters = this.#wanted.topic(this.#subscription.topic)?.filters ?? [];
     return filters.length > 1 ? unionOf([this.#subscription, ...filters]) : filter;
   }

@@ -181,6 +181,18 @@ describe("consumer groups", () => {
     assert.equal(clients.consumerGroup("g")!.isActive, true);
   });
 
+  test("give each topic's queues to its widest subscribers, where the broker assigns them", () => {
+    const { clients } = setUp();
+    const sets = [[wants("A", "a"), wants("B")], [wants("A", "a||b")], [wants("B")]];
+    const connections = sets.map(() => new MemoryConnection());
+    sets.forEach((subscriptionDataSet, at) =>
+      join(clients, connections[at], consumer("g", { subscriptionDataSet }))
+    );
+    const ownersOf = (topic: string) =>
+      clients.consumerGroup("g")!.queueOwners(topic).map(({ connection }) => connections.indexOf(connection));
+    assert.deepEqual([ownersOf("A"), ownersOf("B")], [[1], [0, 2]]);
+  });
+
   test("are gone with their last member", () => {
     const { clients } = setUp();
     const [a, b] = [new MemoryConnection(), new MemoryConnection()];
