@@ -13,11 +13,11 @@
  *     ID lite PARENT GROUP push|simple    ID subscribe GROUP CHILD    ID subscribed GROUP
  */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { ROOT } from "../../unit/grpc/world.ts";
 import { until } from "../../harness/until.ts";
-import { fetchJars, QUICK } from "../../harness/processes/apache.ts";
+import { classPath, fetchJars, QUICK } from "../../harness/processes/apache.ts";
 import { Child, PATIENCE_MS, runToEnd } from "../../harness/processes/child.ts";
 
 const JAVA_VERSION = "5.0.8";
@@ -43,7 +43,11 @@ export function startNode(HOME: string, ...args: string[]): Child {
   return new Child("node", args, { name: "node", cwd: prefix, env });
 }
 
-export async function installJava(version = JAVA_VERSION, program = "Driver.java"): Promise<StartDriver> {
+export async function installJava(
+  version = JAVA_VERSION,
+  program = "Driver.java",
+  ...moreJars: string[]
+): Promise<StartDriver> {
   const jars = await fetchJars(`client-java-${version}`, join(here, "pom.xml"), version);
   return (home, endpoint, ...topic) =>
     new Driver(
@@ -57,7 +61,7 @@ export async function installJava(version = JAVA_VERSION, program = "Driver.java
         ],
         ...[
           "-cp",
-          join(jars, "*"),
+          [join(jars, "*"), ...moreJars].join(delimiter),
           join(here, program),
           endpoint,
           ROOT.accessKey,
@@ -71,6 +75,11 @@ export async function installJava(version = JAVA_VERSION, program = "Driver.java
 /** Takes no commands: its arguments after the endpoint are a topic, a group and the time that a message takes. */
 export function installJavaPush(): Promise<StartDriver> {
   return installJava(JAVA_VERSION, "PushSettle.java");
+}
+
+/** Runs many consumers, also of the remoting client. Each command names its own endpoint. */
+export function installJavaMembers(): Promise<StartDriver> {
+  return installJava(JAVA_VERSION, "Members.java", classPath("5.5.0"));
 }
 
 export async function installRust(): Promise<StartDriver> {
@@ -115,9 +124,13 @@ export class Driver {
     return this.run("send", topic, body, kind, value);
   }
 
+  of(group: string): Delivery[] {
+    return this.#deliveries.filter((one) => one.group === group);
+  }
+
   /** Waits for these bodies. @returns all deliveries to the group */
   async received(group: string, ...bodies: string[]): Promise<Delivery[]> {
-    const all = () => this.#deliveries.filter((one) => one.group === group);
+    const all = () => this.of(group);
     let seenCount = -1;
     await until(() => {
       if (seenCount === this.#deliveries.length) return false;

@@ -24,7 +24,7 @@ const filtered = (expression: string) => ({ filterExpression: { expression } });
 
 for (const proxiedCount of [0, 1, 2]) {
   /** An orderly group, whose member with the tag `a` waits behind a message for the one with `b`. */
-  async function blockedGroup(world) {
+  const blockedGroup = async (world) => {
     await createTopic(world.admin, "t");
     await createGroup(world.admin, "g", { consumeMessageOrderly: true });
     const proxy = await openProxy(world);
@@ -36,7 +36,7 @@ for (const proxiedCount of [0, 1, 2]) {
     for (const tag of ["b", "a"]) await one.send("t", tag, { tag });
     assert.deepEqual(await one.receive("t", "g", filtered("a")), []);
     return { one, other, connectOther, members };
-  }
+  };
   const where = `with ${proxiedCount} of two members behind a proxy`;
 
   grpcTest(`a member that has lost its connection gets its messages, ${where}`, [], async (world) => {
