@@ -7,6 +7,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { RequestCode } from "../../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../../src/protocol/response_code.ts";
+import { consumerHeartbeat } from "../../../../../src/requests/heartbeats.ts";
+import { subscriptionOf } from "../../../../../src/requests/subscription.ts";
 import { eventually } from "../../../../harness/until.ts";
 import { PopRequests } from "../../../../harness/pop_requests.ts";
 import { TIMEOUT_MS, withSet } from "./set_steps.ts";
@@ -48,6 +50,33 @@ test(
     }
     assert.equal((await atTwo.changeInvisibleTime(unconfirmed, "G", 0)).code, ResponseCode.SUCCESS);
     assert.deepEqual((await atTwo.popAll("T", "G", 1)).map(({ body }) => body), ["unconfirmed"]);
+  }),
+);
+
+test(
+  "a new master keeps the messages of a member that has not reconnected yet",
+  { timeout },
+  withSet({ pairs: PAIRS }, async (steps) => {
+    const { members: [one, two], settled } = steps;
+    await steps.startAll();
+    using cleanup = new DisposableStack();
+    const [narrow, wide, atTwo] = [one, one, two].map(({ member }) =>
+      cleanup.adopt(new PopRequests(member.address, "broker-a"), (requests) => requests.close())
+    );
+    for (const [requests, tags] of [[narrow, "paid"], [wide, "*"]] as const) {
+      const { code, body } = consumerHeartbeat(tags, "CONSUME_POP", { group: "G", from: "first" }, [
+        subscriptionOf("T", tags, 1),
+      ]);
+      await requests.ask(code, {}, body);
+    }
+    await wide.send("T", ["untagged"]);
+    const modes = join(two.member.store, "config", "messageRequestMode.json");
+    await eventually(async () => existsSync(modes) && readFileSync(modes, "utf8").includes("paid"));
+    await steps.elect(2);
+    await settled(2, [1, 2]);
+
+    assert.deepEqual((await atTwo.pop("T", "G", { exp: "paid", expType: "TAG" })).messages, []);
+    assert.deepEqual((await atTwo.popAll("T", "G", 1)).map(({ body }) => body), ["untagged"]);
   }),
 );
 
