@@ -36,7 +36,7 @@ export function unfinishedIn({ store, pop }: CopyParts, { topic, group, queueId 
   const start = Math.max(0, store.minOffset(topic, queueId));
   const end = store.maxOffset(topic, queueId);
   const held = pop.cursors.find(topic, name, queueId)?.pending.keys() ?? [];
-  const pending = [...held].filter((offset) => offset >= start);
+  const pending = [...held].filter((offset) => offset >= start || pop.leased.has({ topic, queueId }, offset));
   const next = Math.min(end, Math.max(start, pop.cursors.nextOf(topic, name, queueId)));
   return { topic, group, queueId, pending, next, end };
 }
@@ -98,11 +98,11 @@ export async function* copiesIn(parts: CopyParts, queue: Unfinished): AsyncGener
 }
 
 export async function* recordsIn(
-  { store }: CopyParts,
+  { store, pop }: CopyParts,
   { topic, queueId, pending, next, end }: Omit<Unfinished, "group">,
 ): AsyncGenerator<MessageRecord> {
   for (const offset of pending) {
-    const record = await messageAt(store, topic, queueId, offset);
+    const record = await messageAt(pop.leased, topic, queueId, offset);
     if (record !== undefined) yield record;
   }
   for (let offset = next; offset < end;) {

@@ -76,7 +76,7 @@ async function statusOf(
   wanted: string | undefined,
   slices: Slices,
 ): Promise<BrokerGroupStatus> {
-  const { clients, groups, locks, delayedCounts } = diagnostics;
+  const { clients, groups, locks, delayedCounts, timers } = diagnostics;
   const online = clients.consumerGroup(group);
   const survey = new Survey(diagnostics);
   // Clients that broadcast keep their offsets themselves.
@@ -93,7 +93,8 @@ async function statusOf(
   return {
     group,
     ...counts,
-    retrying: counts.retrying + (delayedCounts.counts.get(retryTopicOf(group)) ?? 0),
+    retrying: counts.retrying + (delayedCounts.counts.get(retryTopicOf(group)) ?? 0) +
+      Math.max(0, timers.metrics()?.countOf(retryTopicOf(group)) ?? 0),
     dead: letterCounts(diagnostics, group).open,
     mode: online?.isBroadcast ? "broadcast" : mode,
     ...isBroadcast && { isBroadcast },
@@ -156,7 +157,7 @@ class Survey {
     if (cursor !== undefined || pop.cursors.startMsOf(topic, group) !== undefined) this.mode = "pop";
     else if (offsets.pulled(group, topic, queueId) >= 0) this.mode ??= "pull";
     this.isOrdered ||= cursor?.isOrdered ?? false;
-    if (floor >= end) return;
+    if (floor >= end && !position.carriedCount) return;
     if (isStranded(this.#diagnostics, position)) {
       this.stranded = { topic, count: (this.stranded?.count ?? 0) + end - floor };
     }
@@ -167,7 +168,7 @@ class Survey {
       ? (floor < next ? floor : undefined)
       : this.#countPending(position);
     if (firstHeld !== undefined) this.#noteHeld(position, firstHeld);
-    this.#noteHead(position);
+    if (floor < end) this.#noteHead(position);
   }
 
   /** Reads the two messages that the status names. */
@@ -202,7 +203,7 @@ class Survey {
     const nowMs = this.#diagnostics.clock.monotonicMs();
     let firstHeld: number | undefined;
     for (const [offset, lease] of cursor!.pending) {
-      if (offset < floor) continue;
+      if (offset < floor && !this.#diagnostics.pop.leased.has(cursor!, offset)) continue;
       const state = stateOf(topic, lease, nowMs);
       this.counts[state]++;
       if (state === "unacknowledged") firstHeld ??= offset;
@@ -250,6 +251,6 @@ class Survey {
 
   /** An unreadable message may be the very reason, and must not hide the counts. */
   #read({ topic, queueId }: { topic: string; queueId: number }, offset: number) {
-    return messageAt(this.#diagnostics.store, topic, queueId, offset).catch(() => undefined);
+    return messageAt(this.#diagnostics.pop.leased, topic, queueId, offset).catch(() => undefined);
   }
 }

@@ -28,6 +28,8 @@ export interface Position extends GroupQueue {
   /** The first message that no consumer has got. */
   readonly next: number;
   readonly end: number;
+  /** The unacknowledged messages before `floor`, which outlast their log file. */
+  readonly carriedCount?: number;
   /** Undefined unless the group pops. */
   readonly cursor: Cursor | undefined;
 }
@@ -45,12 +47,24 @@ export function positionOf({ store, offsets, clients, pop }: PositionSources, qu
   // What was pulled before the last consumer left, or before a reset, is delivered again.
   const isHeld = clients.consumerGroup(group) !== undefined && reset === undefined;
   const fetched = cursor?.next ?? (isHeld ? offsets.pulled(group, topic, queueId) : NO_OFFSET);
-  return { topic, group, queueId, floor, next: Math.min(end, Math.max(floor, fetched)), end, cursor };
+  const carriedCount = cursor !== undefined && cursor.floor < floor
+    ? pop.leased.countBefore(cursor, floor)
+    : 0;
+  return {
+    topic,
+    group,
+    queueId,
+    floor,
+    next: Math.min(end, Math.max(floor, fetched)),
+    end,
+    cursor,
+    carriedCount,
+  };
 }
 
 /** The messages before `next` that are not finished. */
-export function pendingCountOf({ floor, next, cursor }: Position): number {
-  return Math.min(cursor?.pending.size ?? Infinity, next - floor);
+export function pendingCountOf({ floor, next, cursor, carriedCount = 0 }: Position): number {
+  return Math.min(cursor?.pending.size ?? Infinity, next - floor + carriedCount);
 }
 
 export function lagOf(position: Position): number {

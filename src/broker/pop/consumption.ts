@@ -206,15 +206,7 @@ export class PopConsumption {
     this.retries = retries;
     this.#deadlines = new Deadlines({
       clock,
-      store: {
-        getMessages: (topic, queueId, offset, limits) =>
-          leased.read(
-            { topic, queueId },
-            offset,
-            limits.maxCount,
-            () => store.getMessages(topic, queueId, offset, limits),
-          ),
-      },
+      store: leased,
       cursors,
       retries,
       storeDeadLetter: options.isSlave
@@ -274,6 +266,7 @@ export class PopConsumption {
     this.#isPaused = false;
     this.#deadlines.start();
     this.cursors.start();
+    this.leased.start();
     this.members.start();
     this.revive.start();
   }

@@ -14,7 +14,7 @@ import { asBuffer } from "../../protocol/message/record.ts";
 import type { LogHolder } from "../../store/cleaning/holders.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { withoutExpired } from "../../store/retention/expired_records.ts";
-import type { GetResult, StoredHost } from "../../store/types.ts";
+import type { GetResult, ReadableQueues, StoredHost } from "../../store/types.ts";
 import { EntryReader, EntryWriter } from "../state/journal_entries.ts";
 import { PrivateQueue } from "../state/private_queue.ts";
 import type { DeletedTopics } from "../topics/deleted_topics.ts";
@@ -73,7 +73,31 @@ export class LeasedCopies implements LogHolder {
     return this.#readCopies(queue, offset, count) ?? readQueue();
   }
 
-  /** Whether a message has a copy, as of the last read or carrying. */
+  /** Like `read`, in the form of a store. */
+  readonly getMessages: ReadableQueues["getMessages"] = (topic, queueId, offset, limits) =>
+    this.read(
+      { topic, queueId },
+      offset,
+      limits.maxCount,
+      () => this.#options.store.getMessages(topic, queueId, offset, limits),
+    );
+
+  /** Finds the copies of an earlier master. After a failure, the next read tries again and reports it. */
+  start(): void {
+    this.#index().catch(() => {});
+  }
+
+  /** How many of a cursor's messages before `endOffset` have a copy. */
+  countBefore(cursor: Cursor, endOffset: number): number {
+    let count = 0;
+    for (const offset of this.#copies.has(keyOf(cursor)) ? cursor.pending.keys() : []) {
+      if (offset >= endOffset) break;
+      if (this.has(cursor, offset)) count++;
+    }
+    return count;
+  }
+
+  /** Whether a message has a copy. */
   has(queue: Queue, offset: number): boolean {
     return this.#copyOf(queue, offset) !== undefined;
   }
@@ -127,15 +151,10 @@ export class LeasedCopies implements LogHolder {
   }
 
   async #carry(cursor: Cursor, offset: number): Promise<void> {
-    const { store, deletedTopics } = this.#options;
+    const { deletedTopics } = this.#options;
     const { topic, queueId } = cursor;
     const deletionEnd = deletedTopics.ends.get(topic);
-    const read = await this.read(
-      cursor,
-      offset,
-      1,
-      () => store.getMessages(topic, queueId, offset, { maxCount: 1 }),
-    );
+    const read = await this.getMessages(topic, queueId, offset, { maxCount: 1 });
     const record = recordsByOffset(topic, read).get(offset);
     if (record === undefined || deletedTopics.ends.get(topic) !== deletionEnd) return;
     const head = new EntryWriter().text(topic).integer(queueId).integer(offset).take();

@@ -272,6 +272,8 @@ async function withBacklog(site: Site, isHealthy: () => Promise<void>): Promise<
   const broker = await site.broker("broker-a", ...CLEANS_SOON, ...GRPC);
   await site.topic("orders");
   await isHealthy();
+  // `billing` holds this one, which is therefore not lost.
+  await site.send("orders", 1);
   await site.send("orders", 6, "x".repeat(LOG_FILE_BYTES * 0.4));
   await site.rmq.ok("group", "create", "audit");
   await site.rmq.ok("offset", "reset", "audit", "orders", "--to", "latest", "--yes");

@@ -118,7 +118,30 @@ test("a message is recalled after it was carried, and a retry ends with its grou
   const counts = () =>
     Promise.all(["kept", "deleted", "clone"].map((group) => log.countOf(`%RETRY%${group}`)));
   assert.deepEqual(await counts(), [0, 0, 1]);
+  assert.equal((await log.statusOf("kept")).retrying, 1);
   assert.deepEqual([await deliveries(log), await counts()], [[], [1, 0, 1]]);
+});
+
+test("a leased retry whose file is deleted shows in its group's status, and goes to a clone", async () => {
+  await using log = await OldLog.open();
+  await log.send("retry");
+  await log.pop(1000);
+  await log.skip(1000);
+  await log.pop(HOUR_MS);
+  await log.fill();
+  const countsOf = (
+    { ready, unacknowledged, retrying }: Record<string, number>,
+  ) => [ready, unacknowledged, retrying];
+  await log.deleteAt(88);
+  await log.restart();
+  assert.deepEqual(countsOf(await log.statusOf("G")), [0, 1, 0]);
+  await log.ask(RequestCode.CLONE_GROUP_OFFSET, {
+    srcGroup: "G",
+    destGroup: "H",
+    topic: "T",
+    offline: "true",
+  });
+  assert.equal(await log.countOf("%RETRY%H_T"), 1);
 });
 
 test("a rebuilt wheel carries no message that was rolled before", async () => {

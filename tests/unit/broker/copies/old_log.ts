@@ -136,6 +136,10 @@ export class OldLog {
     return { scheduled, undecided };
   }
 
+  async statusOf(consumerGroup: string) {
+    return (await this.#json(RequestCode.GET_GROUP_STATUS, { consumerGroup })).groups[0];
+  }
+
   async countOf(topic: string): Promise<number> {
     return Number((await this.ask(RequestCode.GET_MAX_OFFSET, { topic, queueId: "0" })).fields!.offset);
   }
