@@ -45,7 +45,8 @@ export function eraseBadPages(file: StoreFile, position: number, bytes: number, 
   return hasErased;
 }
 
-function isReadable(file: StoreFile, position: number): boolean {
+/** Tries the page that starts at `position`. @throws I/O errors that say nothing about the page */
+export function isReadable(file: StoreFile, position: number): boolean {
   try {
     file.readAt(new Uint8Array(PAGE_BYTES), position);
     return true;

@@ -19,14 +19,9 @@ import {
   writeRecord,
 } from "../../protocol/message/record.ts";
 import { type SiblingFields, SiblingRecords } from "../../protocol/message/sibling_records.ts";
+import { isMediumError } from "../files/files.ts";
 import type { SegmentFiles } from "../files/segment_files.ts";
-
-/** A range of the log in memory, within one file. */
-export interface LogMemory {
-  readonly buffer: Buffer;
-  readonly startOffset: number;
-  readonly endOffset: number;
-}
+import { type LogMemory, readLastPage, restoreLastPage } from "./last_page.ts";
 
 interface Chunk extends LogMemory {
   endOffset: number;
@@ -42,6 +37,8 @@ export class CommitLog {
   #segments: SegmentFiles;
   #chunks: Chunk[] = [];
   #chunkBytes = 0;
+  /** What precedes the first chunk in its page. */
+  readonly #lastPageAtOpen: LogMemory;
   #spare: Buffer[] = [];
   #appendedOffset: number;
   #writtenOffset: number;
@@ -58,6 +55,7 @@ export class CommitLog {
   /** @param endOffset where recovery found the log's end; everything before it is taken as flushed */
   constructor(segments: SegmentFiles, endOffset: number) {
     this.#segments = segments;
+    this.#lastPageAtOpen = readLastPage(segments, endOffset);
     this.#appendedOffset = endOffset;
     this.#writtenOffset = endOffset;
     this.#flushedOffset = endOffset;
@@ -196,10 +194,14 @@ export class CommitLog {
     for (const chunk of this.#chunks) {
       if (chunk.nextOffset <= this.#writtenOffset) continue;
       const from = Math.max(chunk.startOffset, this.#writtenOffset);
-      this.#segments.write(
-        chunk.buffer.subarray(from - chunk.startOffset, chunk.endOffset - chunk.startOffset),
-        from,
-      );
+      const bytes = chunk.buffer.subarray(from - chunk.startOffset, chunk.endOffset - chunk.startOffset);
+      try {
+        this.#segments.write(bytes, from);
+      } catch (error) {
+        const memory = [this.#lastPageAtOpen, ...this.#chunks];
+        if (!isMediumError(error) || !restoreLastPage(this.#segments, from, memory)) throw error;
+        this.#segments.write(bytes, from);
+      }
       this.#writtenOffset = chunk.nextOffset;
     }
   }

@@ -20,7 +20,8 @@ import type { MessageIndex } from "../index/message_index.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
 import { ReplicaError } from "../types.ts";
-import type { CommitLog, LogMemory } from "./commit_log.ts";
+import type { CommitLog } from "./commit_log.ts";
+import type { LogMemory } from "./last_page.ts";
 import { keysOf, LoggedProperties, uniqueKeyOf } from "./plain_entry.ts";
 import { HEAD_BYTES, plausibleLength } from "./record_head.ts";
 

@@ -208,3 +208,14 @@ test("MQTT's walk through the log waits for a repair, and gets on from an offset
   }
   assert.equal(count, 119);
 });
+
+test("a bad sector in the page that is being appended to costs nothing, even without another member", async () => {
+  const { a, sent } = await pair();
+  a.others.length = 0;
+  for (let count = 0; count < 60; count++) {
+    badPage(a.files, ...a.placeOf(a.store.writtenOffset));
+    sent.push(...await a.send(1));
+  }
+  await a.open();
+  assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+});
