@@ -68,12 +68,18 @@ export function planDeployment(site: Site, generated: Generated, survey: Survey,
   // Without a proof, etcd is being founded, and members that have started wait for the others.
   const rebuildsEtcd = !hasMajority &&
     members.some((member) => isDeployed(stateOf(member)) && !needs(stateOf(member), member, "proof"));
-  const hosts = hostPlans(site, generated, survey, servers, rebuildsEtcd, options);
+  // Controllers rebuild their records from the brokers, which go on serving unless one of them may be lost.
+  const hasAllBrokers = servers.every((server) =>
+    !server.set || stateOf(server).withIdentity.includes(server.name)
+  );
+  const mustStart = ({ kind }: Server) =>
+    rebuildsEtcd && (options.acceptsLoss || kind === "etcd" || kind === "namesrv");
+  const hosts = hostPlans(site, generated, survey, servers, mustStart, options);
   const away = site.description.nameServers.filter((host) => survey.unreachable.has(host));
   if (rebuildsEtcd && away.length > 0) {
     throw new Error(`etcd has no majority without ${away.join(" and ")}. Start that host, or replace it.`);
   }
-  if (rebuildsEtcd && !options.acceptsLoss) {
+  if (rebuildsEtcd && !hasAllBrokers && !options.acceptsLoss) {
     const lost = empty.map(({ host }) => host);
     const emptied = lost.filter((host) => !survey.states.get(host)?.withLog.length);
     throw new Error([
@@ -100,7 +106,7 @@ function hostPlans(
   generated: Generated,
   survey: Survey,
   all: readonly Server[],
-  startsAll: boolean,
+  mustStart: (server: Server) => boolean,
   { programs, isReleased = () => false }: PlanOptions,
 ): HostPlan[] {
   const problems: string[] = [];
@@ -124,7 +130,7 @@ function hostPlans(
     }
     const isOutdated = (server: Server) => readers.includes(server.name) || needs(state, server, "restart");
     const starts = servers.filter((server) => {
-      if (startsAll || (server.kind === "etcd" && !state.hasEtcdData)) return true;
+      if (mustStart(server) || (server.kind === "etcd" && !state.hasEtcdData)) return true;
       // A server that is still starting may be recovering its store, and is left alone if nothing changed.
       return state.starting.includes(server.name) ? isOutdated(server) : !state.running.includes(server.name);
     });

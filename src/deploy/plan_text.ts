@@ -25,6 +25,7 @@ function hostLines(plan: Plan, host: HostPlan, userTargets: readonly Server[]): 
     items.length === 0 ? [] : [`${verb} ${items.map(({ name }) => name).join(", ")}`];
   const diffs = new Map(files.map((file) => [file, diffOf(file, state.files[file.place].get(file.name))]));
   const others = files.filter((file) => diffs.get(file)!.length === 0);
+  const interrupted = plan.rebuildsEtcd ? starts.filter(({ name }) => state.running.includes(name)) : [];
   const etcd = servers.filter(({ kind }) => kind === "etcd");
   return [
     ...programs.map(({ host, file, path }) => `copy ${host ? `${host}:` : ""}${file} to ${path}`),
@@ -35,7 +36,8 @@ function hostLines(plan: Plan, host: HostPlan, userTargets: readonly Server[]): 
     ...line("delete", [...host.obsoleteUnits, ...host.obsoleteFiles].map((name) => ({ name }))),
     ...line("take over the store of", takeOvers),
     ...plan.rebuildsEtcd && state.hasEtcdData ? line("set aside the data of", etcd) : [],
-    ...line("start", starts),
+    ...line("start", starts.filter((one) => !interrupted.includes(one))),
+    ...line("restart, on all hosts at once,", interrupted),
     ...line("restart", restarts),
     ...etcd.some((one) => isAmong(plan.rejoins, one)) ? ["join etcd as a new member"] : [],
     ...userTargets.filter((one) => one.host === host.name).map(({ name }) => `copy the users to ${name}`),

@@ -160,7 +160,8 @@ async function setProblems(
     const { cause, text } = health?.obstacle ?? {};
     // A classic master can't help that its slave's host is down. A full disk is no reason to hold up a change.
     const lacksSlaves = cause === "tooFewSlaves" && (isControlled || members.length === set.hosts.length);
-    const reason = (isControlled ? absenceIn(site, member, info, masterHost) : undefined) ??
+    const absence = isControlled ? absenceIn(site, member, info, masterHost) : undefined;
+    const reason = (absence && health?.roleProblem ? `it says: ${health.roleProblem}` : absence) ??
       (lacksSlaves || cause === "accessLease" ? text : undefined);
     // Without controllers, the brokers are not to blame.
     if (reason !== undefined) found.push({ server: member, reason, isSilent: infos === undefined });

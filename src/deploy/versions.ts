@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Compares the programs of a cluster's hosts, and chooses those that a host lacks. */
 import { type Build, buildText, compareVersions } from "../base/version.ts";
+import type { Description } from "./description.ts";
 import { isDeployed, type Survey } from "./host_state.ts";
 import {
   ETCD_PACKAGES,
@@ -104,6 +105,16 @@ export function versionWarnings({ states }: Survey): string[] {
 
 export const buildName = (build: Build | undefined) =>
   build ? buildText(build) : "an executable that does not run";
+
+/** @throws Error if the cluster uses what `build` lacks, so that its rollout would stop halfway */
+export function requireFeatures({ catalogSet, mirrors }: Description, build: Build): void {
+  if (compareVersions(build.version, "0.3.0") >= 0) return;
+  const used = catalogSet !== undefined ? "a catalog (catalogSet)" : mirrors?.length ? "mirrors" : undefined;
+  if (used === undefined) return;
+  throw new Error(
+    `this cluster has ${used}, which ${buildText(build)} lacks. It can go back to 0.3.0 at most.`,
+  );
+}
 
 /** @throws Error if a host has a later version than `build` */
 export function requireNoDowngrade({ states }: Survey, build: Build): void {

@@ -88,7 +88,10 @@ export function livingMaster({ replicas, masterBrokerId }: ReplicasInfo): Replic
 }
 
 /** What an rmq member says keeps it from its role, if anything. */
-export async function ownProblem(cluster: Cluster, { brokerAddress }: Replica): Promise<string | undefined> {
+export async function ownProblem(
+  cluster: Cluster,
+  { brokerAddress }: Pick<Replica, "brokerAddress">,
+): Promise<string | undefined> {
   const member = { ...cluster.at(brokerAddress), timeoutMs: OWN_PROBLEM_TIMEOUT_MS };
   try {
     return asText(parseJsonObject((await ask(member, RequestCode.GET_BROKER_EPOCH_CACHE)).body).problem);

@@ -10,7 +10,7 @@ import { brokerReports } from "../brokers/broker_reports.ts";
 import { AllFailedError, type Broker, type Cluster } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { consumerChecks } from "./consumer_checks.ts";
-import { memberChecks } from "./member_checks.ts";
+import { memberChecks, rootCause } from "./member_checks.ts";
 import { keepChecks } from "./keep_checks.ts";
 import { mirrorChecks } from "./mirror_checks.ts";
 import { missingOf } from "../missing_brokers.ts";
@@ -62,7 +62,9 @@ async function check(cluster: Cluster, options: CheckOptions, checksGroups: bool
       ...findings,
       ...ofControllers,
       ...await memberChecks({ ...reports, registered, missing, sets, controllerCount }),
-      ...reports.failures.map(({ broker, error }) => failureCheck(broker, error)),
+      ...await Promise.all(
+        reports.failures.map(({ broker, error }) => rootCause(cluster, broker, failureCheck(broker, error))),
+      ),
       ...reports.answers.flatMap(brokerChecks),
       ...versionChecks(reports.answers, builds),
       ...agreementChecks(reports.answers),

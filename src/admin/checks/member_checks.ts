@@ -10,9 +10,9 @@ import type { ReplicasInfo } from "../../protocol/bodies/replicas_info.ts";
 import { slaveProblemTexts } from "../../protocol/bodies/slave_problem.ts";
 import { MASTER_ID } from "../../protocol/bodies/topic_route.ts";
 import { type BrokerReport, type Reports, uptimeMs } from "../brokers/broker_reports.ts";
-import { livingMaster } from "../brokers/broker_sets.ts";
+import { livingMaster, ownProblem } from "../brokers/broker_sets.ts";
 import { haRuntimeInfo } from "../../requests/brokers.ts";
-import { type Broker, memberName } from "../cluster.ts";
+import { type Broker, type Cluster, memberName } from "../cluster.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
 import { byName } from "../names.ts";
 import { controlledSetChecks, spareChecks } from "./set_checks.ts";
@@ -58,7 +58,7 @@ async function checksOfSet(name: string, members: Members): Promise<ClusterFindi
 
   // While the master does not respond, its slaves have nothing else to say.
   const detached = master === undefined ? [] : answers.filter((one) => one !== master && isDetached(one));
-  const causes = [...gone, ...detached.map(detachedCheck)];
+  const causes = [...gone, ...detached.map((one) => detachedCheck(one.broker, one.health!.roleProblem!))];
   const explained = [...missing, ...[...detached, ...failures].map((one) => one.broker)];
   const ofSet = set === undefined
     ? master === undefined || explained.length > 0 ? [] : await replicationChecks(master, members)
@@ -92,11 +92,22 @@ function isDetached({ health }: BrokerReport): boolean {
   return health?.roleProblem !== undefined && !health.obstacle?.cause.startsWith("disk");
 }
 
-function detachedCheck({ broker, health }: BrokerReport): ClusterFinding {
+function detachedCheck(broker: Broker, problem: string): ClusterFinding {
   return clusterFinding("slaveDetached", {
     broker: memberName(broker),
-    error: printable(health!.roleProblem!),
+    error: printable(problem),
   });
+}
+
+/** A slave loses its access lease when it can't follow, and then refuses the request that would show why. */
+export async function rootCause(
+  cluster: Cluster,
+  broker: Broker,
+  failure: ClusterFinding,
+): Promise<ClusterFinding> {
+  if (failure.code !== "accessLeaseLapsed" || broker.id === MASTER_ID) return failure;
+  const problem = await ownProblem(cluster, { brokerAddress: broker.address });
+  return problem === undefined ? failure : detachedCheck(broker, problem);
 }
 
 /** Finds registered slaves that are not replicating and don't say why, such as Apache's. */

@@ -10,6 +10,7 @@ type Code = ClusterFinding["code"];
 /** Findings about one broker set, as an effect comes before its causes. */
 const OF_A_SET: readonly Code[] = [
   "setWaits",
+  "setWaitsForAll",
   "noMaster",
   "sendsLackSlaves",
   "setWithoutStandby",

@@ -78,6 +78,7 @@ export function controlledSetChecks(
     "-";
   const master = livingMaster(set);
   if (master === undefined) {
+    if (!replicas.some(isElectable)) return [clusterFinding("setWaitsForAll", { broker })];
     return [clusterFinding("setWaits", { broker, members: names(replicas.filter(isElectable)) })];
   }
   const absent = replicas.filter((replica) => absenceOf(set, replica) !== undefined);

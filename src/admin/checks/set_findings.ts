@@ -77,6 +77,18 @@ export const SET_KINDS = {
       "请启动其中之一。若它们已永久下线，请运行 `rmq broker elect {broker} ID --unclean`。",
     ],
   },
+  setWaitsForAll: {
+    state: "problem",
+    subject: SET,
+    finding: [
+      "no master; the controllers don't know which member has every message",
+      "没有主节点；Controller 不知道哪个成员拥有全部消息",
+    ],
+    advice: [
+      "Start all its members. If one is gone for good, run `rmq broker elect {broker} ID --unclean`.",
+      "请启动它的所有成员。若有成员已永久下线，请运行 `rmq broker elect {broker} ID --unclean`。",
+    ],
+  },
   setWithoutStandby: {
     state: "problem",
     subject: SET,

@@ -84,6 +84,16 @@ onDeployed("upgrade refuses an older or unknown version, and leaves no copy of i
   assert.deepEqual(versionsOn(world, "a"), ["0.2.0", "0.2.0"]);
 });
 
+onEmptyHosts("upgrade refuses a version without the catalog that the cluster has", async (world) => {
+  world.folder.edit("catalogSet", "broker-a");
+  await world.ok("deploy", ...world.executable("0.3.0"));
+  assert.match(
+    await world.fails("upgrade", ...world.executable("0.2.0"), "--allow-downgrade"),
+    /has a catalog/,
+  );
+  assert.deepEqual([world.events, world.machine("a").executables], [[], { current: "rmq 0.3.0" }]);
+});
+
 onDeployed("a host whose server fails with the new executable goes back whole", async (world) => {
   for (
     const [failing, restarted] of [["namesrv", ["namesrv"]], ["broker-a", ["namesrv", "broker-a"]]] as const

@@ -502,10 +502,11 @@ withCluster(
     };
     const founding = await plan(folder, changed(survey, { ...empty, c: unproven("c") }));
     assert.deepEqual([founding.rebuildsEtcd, founding.rejoins], [false, []]);
-    await assert.rejects(
-      plan(folder, changed(survey, empty)),
-      ({ message }) => /no data on a and b,/.test(message) && !message.includes("broker-a"),
-      "the brokers have kept their logs",
+    const lossless = await plan(folder, changed(survey, empty));
+    assert.deepEqual(
+      lossless.hosts.map(({ starts }) => starts.map(({ name }) => name).join()),
+      ["etcd,namesrv", "etcd,namesrv", "etcd,namesrv"],
+      "the brokers have kept their logs, and go on serving",
     );
     const { hosts } = await plan(folder, changed(survey, empty), { acceptsLoss: true });
     assert.equal(hosts.flatMap(({ starts }) => starts).length, 9);

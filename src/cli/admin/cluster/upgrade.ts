@@ -19,7 +19,7 @@ import { type Rollout, rolloutOn } from "../../../deploy/rollout.ts";
 import { type Server, serversOf, titleOf } from "../../../deploy/servers.ts";
 import type { Site } from "../../../deploy/site.ts";
 import { onEach } from "../../../deploy/ssh.ts";
-import { buildName, requireNoDowngrade } from "../../../deploy/versions.ts";
+import { buildName, requireFeatures, requireNoDowngrade } from "../../../deploy/versions.ts";
 import { executableOption, folderOperand, rolloutOptions, withFleet } from "./fleet.ts";
 
 const ROLLING =
@@ -84,6 +84,7 @@ export const upgradeCommand = adminCommand({
           : parseVersionLine(line);
         if (build === undefined) throw new Error(`${program.file} prints no version of rmq.`);
         if (!given["allow-downgrade"]) requireNoDowngrade(survey, build);
+        requireFeatures(site.description, build);
         await out.line(`To restart with ${program.file}, which is ${printable(buildName(build))}:`);
         for (const { host, servers } of steps) {
           const from = printable(buildName(survey.states.get(host)!.rmq?.build));

@@ -18,6 +18,44 @@ async function hasNoRemains(life: Life): Promise<void> {
   await life.isUpToDate();
 }
 
+async function untilAllInSync({ folder }: Life): Promise<void> {
+  const members = async () => (await folder.run("broker", "set", ...CONTEXT)).out;
+  await eventually(async () => (await members()).match(/(master|slave) +yes/g)?.length === 3, PATIENCE_MS);
+}
+
+export async function bootWithoutLastMaster(life: Life): Promise<void> {
+  const { machines, hosts } = life;
+  await life.ledger.stop();
+  for (const host of hosts) machines.run(host, "systemctl stop rmq-prod.broker-a");
+  console.log(await life.rmq("broker", "set"));
+  for (const host of hosts) await machines.powerOff(host);
+  for (const host of hosts.slice(0, 2)) await machines.boot(host);
+  await life.restartShop();
+  await machines.boot(hosts[2]);
+  await untilAllInSync(life);
+}
+
+export async function blockReplicationPort(life: Life): Promise<void> {
+  const [address] = await life.masters();
+  const master = life.hosts.find(({ ip }) => ip === address)!;
+  const rules = "table inet fault { chain in { type filter hook input priority 0; tcp dport 10912 drop; }; }";
+  life.machines.run(master, sh`echo ${rules} | nft -f -`);
+  await eventually(async () => (await life.masters()).some((ip) => ip !== address), PATIENCE_MS);
+  await untilAllInSync(life);
+  await life.ledger.untilServed();
+  life.machines.run(master, "nft delete table inet fault");
+}
+
+export async function loseEtcd(life: Life): Promise<void> {
+  for (const host of life.hosts) {
+    life.machines.run(host, sh`systemctl stop rmq-prod.etcd && rm -r ${`${ODD}/prod/etcd`}`);
+  }
+  await life.ledger.untilServed();
+  assert.doesNotMatch(await life.succeeds("deploy"), /tart.* broker-a/);
+  await life.ledger.untilServed();
+  await hasNoRemains(life);
+}
+
 /** systemd starts the host's servers on an empty disk. */
 export async function loseDataDisk(life: Life): Promise<void> {
   const { machines, hosts: [, host] } = life;
@@ -45,8 +83,7 @@ export async function changeWhileHostIsDown(life: Life): Promise<void> {
   const output = await life.fails(new RegExp(`${host.ip} does not answer, and is left out`), "deploy");
   assert.equal(output.match(/^Restarting broker-a/gm)?.length, 2, output);
   await machines.boot(host);
-  const members = async () => (await folder.run("broker", "set", ...CONTEXT)).out;
-  await eventually(async () => (await members()).match(/(master|slave) +yes/g)?.length === 3, PATIENCE_MS);
+  await untilAllInSync(life);
   assert.match((await certificateAt(life, host, 10911)).validTo, new RegExp(`${year} GMT`));
   assert.match(
     await life.rmq("broker", "config", "get", "-b", `${host.ip}:10911`, "flushDiskType"),
