@@ -99,6 +99,9 @@ export const applyBrokerIdRequest = header({
 });
 export type ApplyBrokerIdRequest = HeaderOf<typeof applyBrokerIdRequest>;
 
+/** The `electionPriority` that loses against all others. */
+export const LAST_PRIORITY = 0x7fffffff;
+
 /** BROKER_HEARTBEAT to a controller. */
 export const memberHeartbeat = header({
   clusterName: text,
@@ -113,7 +116,7 @@ export const memberHeartbeat = header({
   /** The member counts as dead after this long without a heartbeat. Apache spells it so. */
   heartbeatTimeoutMills: withDefault(long, 10_000),
   /** The lower value wins among members with equal logs. */
-  electionPriority: withDefault(int, 0x7fffffff),
+  electionPriority: withDefault(int, LAST_PRIORITY),
   /** An rmq extension: the latest that the member knows. It reveals a record restored from a backup. */
   syncStateSetEpoch: optional(int),
   /** An rmq extension: a value of `Fitness`. */

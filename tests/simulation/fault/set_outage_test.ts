@@ -130,6 +130,10 @@ scenario(
     await life.until("replaced", () => (life.send(true), life.master !== master));
     await life.until("complete", () => life.isComplete);
     await acknowledge(life);
+    await pass(life, 2000);
+    life.master!.kill();
+    await acknowledge(life);
+    assert.notEqual(life.master, master);
   },
 );
 

@@ -516,10 +516,11 @@ withCluster(
 withCluster("half of etcd's members are no majority", async (folder) => {
   folder.edit("nameServers", ["a", "b", "c", "d"]);
   const empty = { hasEtcdData: false };
-  await assert.rejects(
-    plan(folder, changed(await deployed(folder), { a: empty, b: empty })),
-    /so no majority/,
+  const { rebuildsEtcd, rejoins } = await plan(
+    folder,
+    changed(await deployed(folder), { a: empty, b: empty }),
   );
+  assert.deepEqual([rebuildsEtcd, rejoins], [true, []]);
 }, ["--hosts", "a,b,c,d"]);
 
 withCluster(

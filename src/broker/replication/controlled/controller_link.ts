@@ -35,18 +35,20 @@ export interface LinkOptions extends MemberContext {
 }
 
 /** What a heartbeat says about the log, the disk and the set. */
-export type LogFacts = Pick<
-  MemberHeartbeat,
-  | "epoch"
-  | "maxOffset"
-  | "confirmOffset"
-  | "syncStateSetEpoch"
-  | "fitness"
-  | "isIntact"
-  | "lacksMaster"
-  | "memberIds"
-  | "lastMasterEpoch"
->;
+export type LogFacts =
+  & Pick<
+    MemberHeartbeat,
+    | "epoch"
+    | "maxOffset"
+    | "confirmOffset"
+    | "syncStateSetEpoch"
+    | "fitness"
+    | "isIntact"
+    | "lacksMaster"
+    | "memberIds"
+    | "lastMasterEpoch"
+  >
+  & { electionPriority?: number };
 
 export class ControllerLink implements OtherMembers, Peers, Successors {
   /** The broker's `host:port`; set before the first request. */

@@ -35,10 +35,16 @@ export class IsolationWatch {
   readonly #successors: Successors;
   #isolation: Isolation | undefined;
   #handedOverMs = -Infinity;
+  #handedOverEpoch: number | undefined;
 
   constructor(clock: Clock, successors: Successors) {
     this.#clock = clock;
     this.#successors = successors;
+  }
+
+  /** The last epoch that this member ended because no slave reached it. */
+  get handedOverEpoch(): number | undefined {
+    return this.#handedOverEpoch;
   }
 
   /**
@@ -78,6 +84,7 @@ export class IsolationWatch {
     if (successor === undefined) return false;
     await this.#successors.resignTo(successor.brokerId, isolation.epoch);
     this.#handedOverMs = nowMs;
+    this.#handedOverEpoch = isolation.epoch;
     logger.error(
       "no slave reaches this master's replication port (haListenPort at brokerIP2), so member {id} takes over",
       { id: successor.brokerId },

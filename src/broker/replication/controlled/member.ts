@@ -10,7 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Timer } from "../../../base/loop/clock.ts";
 import { messageOf } from "../../../base/message_of.ts";
 import type { SetState } from "../../../protocol/bodies/sync_state.ts";
-import { Fitness } from "../../../protocol/headers/controller.ts";
+import { Fitness, LAST_PRIORITY } from "../../../protocol/headers/controller.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Network } from "../log_shipping/mod.ts";
 import { logEndOf } from "../log_shipping/controlled/epochs.ts";
@@ -375,6 +375,8 @@ export class SetMember {
       lacksMaster: isSlave && !following.hearsMaster && this.disk.fitness !== Fitness.CANNOT_WRITE,
       memberIds: isSlave && note.memberIds.length > 0 ? note.memberIds.join(";") : undefined,
       lastMasterEpoch: note.masterEpoch,
+      // Its port may still be blocked, so the master must not return to it.
+      ...this.#isolation.handedOverEpoch === note.masterEpoch && { electionPriority: LAST_PRIORITY },
     };
   }
 

@@ -44,6 +44,7 @@ function settingsOf(...pairs: string[]): BrokerSettings {
       `controllerAddr=${CONTROLLERS.map((host) => `${host}:${PORT}`).join(";")}`,
       ...["haSendHeartbeatInterval=1000", "haTransferBatchSize=300", "maxMessageSize=1024"],
       ...["mappedFileSizeCommitLog=4096", "maxHashSlotNum=8", "maxIndexNum=200", "timerWheelEnable=false"],
+      "brokerElectionPriority=1",
       ...pairs,
     ]);
     configurations.set(key, { ...settings, commitLogFileBytes: 4096, deleteAtHours: [] });

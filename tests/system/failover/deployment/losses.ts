@@ -27,7 +27,7 @@ export async function bootWithoutLastMaster(life: Life): Promise<void> {
   const { machines, hosts } = life;
   await life.ledger.stop();
   for (const host of hosts) machines.run(host, "systemctl stop rmq-prod.broker-a");
-  console.log(await life.rmq("broker", "set"));
+  assert.match(await life.rmq("broker", "set"), /no, eligible/);
   for (const host of hosts) await machines.powerOff(host);
   for (const host of hosts.slice(0, 2)) await machines.boot(host);
   await life.restartShop();

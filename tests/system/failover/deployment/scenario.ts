@@ -7,6 +7,7 @@
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { exitOnSignals, Network } from "../network.ts";
+import { isOnPath } from "../server.ts";
 import * as changes from "./changes.ts";
 import { exchangeOverGrpc, withStockClients } from "./clients.ts";
 import * as firstDays from "./first_days.ts";
@@ -72,7 +73,7 @@ const network = await Network.enter(fileURLToPath(import.meta.url), MACHINE_COUN
 const life = new Life(executable, network.hosts);
 // The short form runs beside other tests, on a machine without sudo.
 if (names[0] === "short") life.ledger.waitsForMaster = true;
-else life.sshUser = OPERATOR;
+else if (isOnPath("sudo")) life.sshUser = OPERATOR;
 for (const chapter of chapters) {
   console.log(`== ${chapter.name}`);
   await chapter(life);
