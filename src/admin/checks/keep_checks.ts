@@ -2,6 +2,7 @@
 /** Says who holds the messages that are kept until consumed, and when they fill a disk. */
 import { printable } from "../../base/text/printable.ts";
 import type { KeptBacklog } from "../../protocol/bodies/kept_messages.ts";
+import { MQTT_READER } from "../../protocol/keep.ts";
 import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import type { BrokerReport } from "../brokers/broker_reports.ts";
 import { type ClusterFinding, clusterFinding } from "./cluster_findings.ts";
@@ -36,6 +37,9 @@ function diskChecks({ broker, health }: BrokerReport): ClusterFinding[] {
   const largest = health?.kept?.backlogs[0];
   if (largest === undefined || leftMs >= (largest.isOverdue ? WARNING_MS : PROBLEM_MS)) return [];
   const code = leftMs === 0 ? "keptFilledDisk" : leftMs < PROBLEM_MS ? "keptFillsDiskSoon" : "keptFillsDisk";
+  if (largest.group === MQTT_READER) {
+    return [clusterFinding("sessionsFillDisk", { broker: broker.name, leftMs, bytes: largest.bytes })];
+  }
   const group = printable(largest.group);
   return [{
     ...clusterFinding(code, {

@@ -24,8 +24,8 @@ export const KEEP_GROUP_KINDS = {
       "占用着 {topic} 的 {count:count} 条未消费消息（{bytes:size}），最早的已有 {ageMs:time}",
     ],
     advice: [
-      "They stay until it consumes them. If it has stopped reading this topic for good, run `rmq offset delete {group} {topic}`.",
-      "这些消息将保留至被消费。若它已不再读取该主题，请运行 `rmq offset delete {group} {topic}`。",
+      "They stay until it consumes them, or you run `rmq topic purge {topic}`. If it has stopped reading this topic for good, run `rmq offset delete {group} {topic}`.",
+      "这些消息将保留至被消费，或直到你运行 `rmq topic purge {topic}`。若它已不再读取该主题，请运行 `rmq offset delete {group} {topic}`。",
     ],
   },
   deadLettersKept: {
@@ -62,6 +62,18 @@ export const KEEP_KINDS = {
   ...KEEP_TOPIC_KINDS,
   keptFillsDisk: { ...DISK, state: "warning" },
   keptFillsDiskSoon: { ...DISK, state: "problem" },
+  sessionsFillDisk: {
+    state: "problem",
+    subject: DISK.subject,
+    finding: [
+      "has disk space left for about {leftMs:time}; MQTT sessions hold {bytes:size} of unconsumed messages",
+      "磁盘空间约可再用 {leftMs:time}；MQTT 会话占用着 {bytes:size} 未消费的消息",
+    ],
+    advice: [
+      "A full disk rejects sends. Add disk space, or find unused sessions with `rmq mqtt sessions --offline` and discard them.",
+      "磁盘写满后将拒绝发送。请扩容磁盘，或用 `rmq mqtt sessions --offline` 找出不再使用的会话并将其丢弃。",
+    ],
+  },
   keptFilledDisk: {
     ...DISK,
     state: "problem",

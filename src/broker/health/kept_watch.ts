@@ -6,9 +6,11 @@
 import type { KeptBacklog, KeptMessages } from "../../protocol/bodies/kept_messages.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { MQTT_READER } from "../../protocol/keep.ts";
+import { isMqttBacklogTopic } from "../../protocol/message/private_topics.ts";
 import type { Files } from "../../store/files/files.ts";
 import type { Diagnostics } from "../diagnostics/diagnostics.ts";
 import { amountOf, type QueueRange, rangesOf } from "../diagnostics/topic_storage.ts";
+import { firstSince } from "../queue_records.ts";
 import { defaultRetentionMs } from "../retention/rules.ts";
 import { NEAR_EXPIRY } from "./backlogs.ts";
 
@@ -46,13 +48,15 @@ export class KeptWatch {
           const first = names.reduce((low, name) => Math.min(low, keep.offsetOf(name, topic, queueId)), end);
           return { queueId, from: Math.max(from, first), end };
         }).filter(({ from, end }) => from < end);
-      const total = amountOf(store, topic, unconsumedBy(readers));
+      const total = this.#measure(topic, unconsumedBy(readers));
       if (total.count === 0) continue;
       bytes += total.bytes;
       logBytes += total.logBytes;
       for (const [group, names] of Map.groupBy(readers, groupOfName)) {
         const ranges = unconsumedBy(names);
-        if (ranges.length > 0) backlogs.push(this.#backlogOf(topic, group, ranges));
+        if (ranges.length > 0) {
+          backlogs.push(this.#backlogOf(topic, isMqttBacklogTopic(topic) ? MQTT_READER : group, ranges));
+        }
         yield;
       }
     }
@@ -63,14 +67,27 @@ export class KeptWatch {
   }
 
   #backlogOf(topic: string, group: string, ranges: readonly QueueRange[]): KeptBacklog {
-    const { clock, store, settings } = this.#diagnostics;
-    const { count, bytes } = amountOf(store, topic, ranges);
-    const times = ranges.map(({ queueId, from }) => store.storeTimestampOf(topic, queueId, from));
-    const ageMs = times.reduce((oldest, ms) => ms < 0 ? oldest : Math.max(oldest, clock.nowMs() - ms), 0);
+    const { store, settings } = this.#diagnostics;
+    const { count, bytes, ageMs } = this.#measure(topic, ranges);
     // A topic's own retention ends its backlog, and so does the expiry of an MQTT session.
     const isEndless = store.retention.rules.msOf(topic) === undefined && group !== MQTT_READER;
-    const isOverdue = isEndless && ageMs > defaultRetentionMs(settings()) * NEAR_EXPIRY;
+    const isOverdue = isEndless &&
+      ageMs > Math.max(settings().groupStallMs, defaultRetentionMs(settings()) * NEAR_EXPIRY);
     return { topic, group, count, bytes, ageMs, isOverdue };
+  }
+
+  /** One stuck queue keeps its topic's later messages in all queues, so these count for the size. */
+  #measure(topic: string, unconsumed: readonly QueueRange[]) {
+    const { clock, store, settings } = this.#diagnostics;
+    const nowMs = clock.nowMs();
+    const times = unconsumed.map(({ queueId, from }) => store.storeTimestampOf(topic, queueId, from));
+    const oldestMs = times.reduce((oldest, ms) => ms < 0 ? oldest : Math.min(oldest, ms), nowMs);
+    const ageMs = nowMs - oldestMs;
+    const kept = ageMs < settings().groupStallMs ? unconsumed : rangesOf(store, topic).map((range) => (
+      { ...range, from: Math.max(range.from, firstSince(store, topic, range.queueId, oldestMs)) }
+    ));
+    const count = unconsumed.reduce((sum, { from, end }) => sum + end - from, 0);
+    return { ...amountOf(store, topic, kept), count, ageMs };
   }
 
   /** @param logBytes the part of `bytes` that is in the log */
@@ -78,7 +95,7 @@ export class KeptWatch {
     const { store, settings } = this.#diagnostics;
     const { tiers, storeDirectory, diskWarningPercent, cleanForcibly } = settings();
     const bytesPerMs = this.#growth(bytes);
-    if (bytes === 0 || tiers !== undefined) return undefined;
+    if (bytes < store.logFileBytes || tiers !== undefined) return undefined;
     const { totalBytes, freeBytes, usableBytes } = this.#files.space(storeDirectory);
     const usedBytes = totalBytes - freeBytes;
     if (store.refusal?.reason === "DISK_FULL") return bytes >= usedBytes * MIN_BLAMED_SHARE ? 0 : undefined;

@@ -49,6 +49,23 @@ testUnless(promtoolMissing)(
     }),
 );
 
+test("the size of a backlog includes the other queues that a stuck one keeps", () =>
+  Site.with(async (site) => {
+    const broker = await site.broker("broker-a", ...KEEPING);
+    await site.topic("orders", 1);
+    await site.rmq.ok("topic", "update", "orders", "--queues", "2");
+    await site.absentGroup("billing", "orders");
+    const queue = ["--queue", "1", "-b", "broker-a"];
+    await site.rmq.ok("message", "send", "orders", LARGE, "--repeat", "3", ...queue);
+    await site.rmq.ok("offset", "reset", "billing", "orders", "--to", "latest", ...queue, "--yes");
+    broker.shiftMs = 61 * HOUR_MS;
+    await sparingly(async () =>
+      (await doctor(site)).checks.some(({ finding }) =>
+        /holds 1 unconsumed message of orders \(1.2 MiB/.test(finding)
+      )
+    );
+  }));
+
 fault("a backlog grows towards a full disk", {
   codes: ["keptFillsDiskSoon"],
   cause: /will fill its disk in about .* the largest backlog is 2.4 MiB of orders. It waits for billing/,
@@ -91,6 +108,7 @@ test("a full disk rejects sends and loses no unconsumed message, and a purge wor
     broker.disk.usedPercent = 97;
     await until(() => readdirSync(join(broker.store, "commitlog")).length === 1);
     await assert.rejects(site.send("orders", 1), /full/);
+    await sparingly(async () => (await doctor(site)).checks.some(({ code }) => code === "keptFilledDisk"));
     const { losses } = await site.rmq.json("topic", "purge", "orders", "--yes");
     assert.deepEqual(losses, [{ group: "billing", count: 6 }]);
     await eventually(async () => readdirSync(join(broker.store, "retained/v1/data")).length === 0);

@@ -347,6 +347,7 @@ test(
     assert.deepEqual([catalogSet, brokerSettings], [undefined, {
       flushDiskType: "ASYNC_FLUSH",
       fileReservedTime: "72",
+      keepUntilConsumed: "true",
     }]);
     assert.equal(Math.round((Date.parse(certificatesValidUntil) - Date.now()) / 86_400_000 / 365), 2);
     assert.deepEqual(parse(folder.read("prometheus.yml")).scrape_configs, [

@@ -166,6 +166,8 @@ export function newDocument(folder: string, given: Given<typeof options>, paths:
   const brokerSettings = {
     flushDiskType: "ASYNC_FLUSH",
     fileReservedTime: 72,
+    // Brokers that are taken over may have groups that nobody runs any more.
+    ...!given.from && { keepUntilConsumed: true },
     ...layout === "failover" && { shutdownForwardTime: ROUTE_POLL_MS },
     ...settings,
   };
