@@ -28,6 +28,7 @@ export function keepChecks(reports: readonly BrokerReport[]): ClusterFinding[] {
   );
   return [
     ...reports.flatMap(diskChecks),
+    ...reports.flatMap(retentionChecks),
     ...backlogs.sort((a, b) => b.bytes - a.bytes).slice(0, MAX_BACKLOGS).map(backlogFinding),
   ];
 }
@@ -50,6 +51,14 @@ function diskChecks({ broker, health }: BrokerReport): ClusterFinding[] {
     }),
     ...group !== "" && { reason: [`It waits for ${group}.`, `它在等待 ${group} 消费。`] as const },
   }];
+}
+
+function retentionChecks({ broker, health }: BrokerReport): ClusterFinding[] {
+  return (health?.topicSymptoms ?? []).filter(({ kind }) => kind === "retentionLost").map((
+    { topic, ageMs },
+  ) =>
+    clusterFinding("topicRetentionLost", { topic: printable(topic), broker: broker.name, retentionMs: ageMs })
+  );
 }
 
 function backlogFinding({ topic, group, count, bytes, ageMs }: KeptBacklog): ClusterFinding {

@@ -43,6 +43,18 @@ export const KEEP_GROUP_KINDS = {
 } as const;
 
 export const KEEP_TOPIC_KINDS = {
+  topicRetentionLost: {
+    state: "warning",
+    subject: TOPIC,
+    finding: [
+      "had a retention of {retentionMs:time}, which the tables of {broker} have lost; its messages are still kept that long",
+      "曾设有 {retentionMs:time}的保留时间，但 {broker} 的配置已丢失该设置；其消息仍按该时间保留",
+    ],
+    advice: [
+      "Set it again, or set another, with `rmq topic update {topic} --retention TIME`.",
+      "请用 `rmq topic update {topic} --retention TIME` 重新设置，或改为其他时间。",
+    ],
+  },
   topicUnread: {
     state: "warning",
     subject: TOPIC,

@@ -38,8 +38,9 @@ export function startKeeping(diagnostics: Diagnostics, onStop: BrokerContext["on
 
 /** Light queues are read only from the log. They keep their files until these expire, but no longer. */
 function firstLightOffset({ store, keep }: Diagnostics): number {
-  return store.topics().filter(isLightName).reduce(
-    (first, topic) => Math.min(first, store.logOffsetFrom(topic, 0, keep.firstUnconsumed(topic, 0))),
-    Infinity,
+  const oldestEnd = store.minPhysicalOffset + store.logFileBytes;
+  const needsOldest = store.topics().some((topic) =>
+    isLightName(topic) && store.logOffsetFrom(topic, 0, keep.firstUnconsumed(topic, 0)) < oldestEnd
   );
+  return needsOldest ? store.minPhysicalOffset : oldestEnd;
 }

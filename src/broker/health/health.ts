@@ -15,6 +15,7 @@ import type { KeptMessages } from "../../protocol/bodies/kept_messages.ts";
 import { isWritable } from "../../protocol/bodies/topic_config.ts";
 import { silenceOf } from "../../protocol/expectations.ts";
 import { encodeJson } from "../../protocol/java_json.ts";
+import { isRetryTopic } from "../../protocol/message/retry_topic.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Visibility } from "../../protocol/visibility.ts";
@@ -199,7 +200,17 @@ export class Health {
     ): TopicSymptom => (
       { kind: "abandoned", topic, count, totalCount: count, ageMs: 0 }
     ));
-    return [...this.deleted.topicSymptoms(), ...abandoned, ...ofSends];
+    return [...this.deleted.topicSymptoms(), ...this.#lostRetentions(), ...abandoned, ...ofSends];
+  }
+
+  /** A retry topic's retention follows that of its originals. */
+  *#lostRetentions(): Generator<TopicSymptom> {
+    const { store: { tiers }, replicaSet } = this.#parts;
+    if (tiers === undefined || replicaSet.isCopy) return;
+    for (const [topic, ageMs] of tiers.archive.lostRetentions) {
+      if (isRetryTopic(topic) || tiers.archive.segmentIndex.firstSegmentOf(topic) === undefined) continue;
+      yield { kind: "retentionLost", topic, count: 0, totalCount: 0, ageMs };
+    }
   }
 
   #allSymptoms(): GroupSymptom[] {

@@ -110,6 +110,8 @@ const TOPIC_SYMPTOM_KINDS = [
   "abandoned",
   /** Delayed, timed or half messages were deleted while they waited. `count` of them, the latest `ageMs` ago. */
   "waitingDeleted",
+  /** Old messages are kept for a retention of `ageMs`, which the topic's settings lack. */
+  "retentionLost",
 ] as const;
 
 /** Something that is wrong with the sends to a topic at one broker. */

@@ -276,6 +276,11 @@ export class Archive {
   async stop(): Promise<void> {
     this.#isStopped = true;
     for (const timer of this.#timers) timer.cancel();
+    if (this.lifetimes.isLocal) {
+      // The next start would take a retention that was just shortened for a lost one.
+      this.#retentions.review();
+      await this.#retentions.save().catch(() => {});
+    }
     this.#options.objects.close();
     await this.#round;
     await this.#serially(async () => {});

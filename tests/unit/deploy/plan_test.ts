@@ -163,6 +163,7 @@ withCluster("the plan shows changed settings, but no secret", async (folder, sur
   ]);
   folder.edit("brokerSettings", {
     fileReservedTime: 720,
+    keepUntilConsumed: true,
     shutdownForwardTime: 35_000,
     objectStoreSecretKey: "hush",
   });

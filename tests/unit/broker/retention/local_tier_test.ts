@@ -88,6 +88,7 @@ test(
     await rmq.ok("topic", "create", "Other", "--retention", "1d");
     await expire(set, master);
     await expire(set, master);
+    assert.match((await rmq.run(["doctor"])).out, /topic Audit +had a retention of 365 d/);
     await rmq.ok("topic", "update", "Audit", "--retention", "365d");
     assert.deepEqual([await pulled(set, master), await pulled(set, master, SENT.length)], [SENT, [
       "meanwhile",

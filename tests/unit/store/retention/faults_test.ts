@@ -67,6 +67,19 @@ test("a retention that was lost while the store was closed lasts until it is set
     await site.until(() => !holds(site.path("store/retained"), "dead"));
   }));
 
+test("a retention that is removed just before a stop is not taken for lost", () =>
+  Site.with(async (site) => {
+    const retentions = new Map([["Audit", YEAR_MS]]);
+    const store = await open(site, retentions);
+    await site.send(store, "Audit", "audit", 5);
+    await work(site, store);
+    retentions.clear();
+    await site.close(store);
+    await open(site, retentions);
+    leap(site, 2 * MINUTE_MS);
+    await site.until(() => !holds(site.path("store/retained"), "audit"));
+  }));
+
 for (const step of ["its parts", "its contents"]) {
   test(`a copy that a kill ended after ${step} is made again, with the retentions of that time`, () =>
     Site.with(async (site) => {
