@@ -2,6 +2,7 @@
 /** The reading half of `MessageStore`. A message may be in the log, in a compacted copy or in tiered storage. */
 import { bisect } from "../base/collections/bisect.ts";
 import type { MessageRecord } from "../protocol/message/record.ts";
+import { requireRecord } from "../protocol/message/records.ts";
 import type { CompactedTopics } from "./compaction/compacted_topics.ts";
 import type { QueueEntry, TimeBoundary } from "./queues/queue_entry.ts";
 import type { KeyQueryResult } from "./read/message_lookup.ts";
@@ -15,6 +16,8 @@ export class StoreReads {
   readonly compacted: CompactedTopics;
   readonly retention: Retention;
   readonly repairs: Repairs;
+  /** Finds the copy of a record that a consumer still holds, by the offset that it had in a deleted log file. */
+  readCarried: (physicalOffset: number) => Uint8Array | undefined = () => undefined;
   readonly #parts: StoreParts;
 
   protected constructor(parts: StoreParts) {
@@ -60,7 +63,11 @@ export class StoreReads {
 
   /** See `MessageLookup.readRecord`. */
   readRecord(physicalOffset: number): Uint8Array | undefined {
-    return this.#parts.lookup.readRecord(physicalOffset) ?? this.tiers?.readRecord(physicalOffset);
+    return this.#parts.lookup.readRecord(physicalOffset) ?? this.#readBeforeLog(physicalOffset);
+  }
+
+  #readBeforeLog(physicalOffset: number): Uint8Array | undefined {
+    return this.readCarried(physicalOffset) ?? this.tiers?.readRecord(physicalOffset);
   }
 
   /** See `MessageLookup.readWrittenRecord`. */
@@ -70,7 +77,10 @@ export class StoreReads {
 
   /** See `MessageLookup.readMessage`. */
   readMessage(physicalOffset: number, bytes?: number): MessageRecord | undefined {
-    return this.#parts.lookup.readMessage(physicalOffset, bytes) ?? this.tiers?.readMessage(physicalOffset);
+    const message = this.#parts.lookup.readMessage(physicalOffset, bytes);
+    if (message !== undefined) return message;
+    const record = this.#readBeforeLog(physicalOffset);
+    return record && requireRecord(record);
   }
 
   /** See `MessageLookup.readAppendedMessage`. */
@@ -80,7 +90,8 @@ export class StoreReads {
 
   /** See `MessageLookup.isQueued`. */
   isQueued(record: MessageRecord): boolean {
-    return this.#parts.lookup.isQueued(record) || (this.tiers?.holds(record.topic, record) ?? false);
+    return this.#parts.lookup.isQueued(record) || this.tiers?.holds(record.topic, record) ||
+      this.readCarried(record.physicalOffset) !== undefined;
   }
 
   /** See `MessageLookup.fetchMessage`. @throws I/O errors */

@@ -21,7 +21,7 @@ export function deliveryAt(
   offset: number,
 ): Delivery | undefined {
   const { topic, floor, next, cursor } = position;
-  if (offset < floor) return undefined;
+  if (offset < floor && !(cursor && diagnostics.pop.leased.has(cursor, offset))) return undefined;
   if (offset >= next) return { state: isRetryTopic(topic) ? "retrying" : "ready", attempts: 0 };
   if (cursor === undefined) return { state: "unacknowledged", client: pullerOf(diagnostics, position) };
   const lease = cursor.pending.get(offset);

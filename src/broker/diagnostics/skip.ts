@@ -133,10 +133,10 @@ function requireSkippable(
 
 /** @throws ResponseError, and read errors */
 async function letterOf(
-  { store }: Diagnostics,
+  { pop }: Diagnostics,
   { topic, queueId, offset }: SkipRequest,
 ): Promise<MessageRecord> {
-  const record = await messageAt(store, topic, queueId, offset);
+  const record = await messageAt(pop.leased, topic, queueId, offset);
   if (record !== undefined && (record.sysFlag & SysFlag.INNER_BATCH) === 0) return record;
   throw refused(`the message at ${offset} is gone or part of a stored batch, and can't become a dead letter`);
 }

@@ -166,6 +166,7 @@ export class PopConsumption {
     const leased = new LeasedCopies({ ...options, store: log, cursors });
     this.leased = leased;
     log.holders.add(leased);
+    log.readCarried = (physicalOffset) => leased.originalAt(physicalOffset);
     const wakeGroup = (topic: string, group: string) => this.#wakeGroup(topic, group);
     this.definitions = new GroupDefinitions(options);
     this.members = new Members({

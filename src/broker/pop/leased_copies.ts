@@ -2,7 +2,7 @@
 /**
  * Keeps unacknowledged messages whose log file is deleted. Each is copied to a private queue, and stays pending at its
  * old offset, so its receipt, its attempts, its place in an order and its broadcasting member are unchanged. Only reads
- * of pending messages see a copy. Its body is a stored format:
+ * of pending messages, and those by log offset, see a copy. Its body is a stored format:
  *
  *     topic | queue id | queue offset | the original record
  */
@@ -11,6 +11,7 @@ import type { Clock } from "../../base/loop/clock.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import { LEASED_TOPIC } from "../../protocol/message/private_topics.ts";
 import { asBuffer } from "../../protocol/message/record.ts";
+import { requireFrame } from "../../protocol/message/records.ts";
 import type { LogHolder } from "../../store/cleaning/holders.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import { withoutExpired } from "../../store/retention/expired_records.ts";
@@ -55,6 +56,8 @@ export class LeasedCopies implements LogHolder {
   readonly #queue: PrivateQueue;
   /** By `keyOf`, and then by the original's queue offset. */
   readonly #copies = new Map<string, Map<number, Copy>>();
+  /** The queue offsets of the copies, by the original's log offset. */
+  readonly #byLogOffset = new Map<number, number>();
   /** The part of the private queue that `#copies` describes. */
   #indexed = { start: 0, end: 0 };
   #indexing: Promise<void> | undefined;
@@ -81,6 +84,15 @@ export class LeasedCopies implements LogHolder {
       limits.maxCount,
       () => this.#options.store.getMessages(topic, queueId, offset, limits),
     );
+
+  /** Consumers name a message by its log offset when they make it a dead letter. @throws I/O errors */
+  originalAt(physicalOffset: number): Uint8Array | undefined {
+    const queueOffset = this.#byLogOffset.get(physicalOffset);
+    const stored = queueOffset === undefined ? undefined : this.#queue.recordAt(queueOffset);
+    const original = stored && decodeCopy(asBuffer(stored.body));
+    const isCurrent = original && this.#copyOf(original, original.offset)?.queueOffset === queueOffset;
+    return isCurrent ? Buffer.from(original.record) : undefined;
+  }
 
   /** Finds the copies of an earlier master. After a failure, the next read tries again and reports it. */
   start(): void {
@@ -210,6 +222,7 @@ export class LeasedCopies implements LogHolder {
     const { minOffset } = this.#queue;
     if (minOffset > this.#indexed.start) {
       this.#copies.clear();
+      this.#byLogOffset.clear();
       this.#indexed = { start: minOffset, end: minOffset };
     }
     this.#indexed.end = await this.#queue.readToEnd(
@@ -218,6 +231,7 @@ export class LeasedCopies implements LogHolder {
         const original = decodeCopy(body);
         const copies = this.#copies.get(keyOf(original)) ?? new Map<number, Copy>();
         this.#copies.set(keyOf(original), copies.set(original.offset, { queueOffset, physicalOffset }));
+        this.#byLogOffset.set(requireFrame(asBuffer(original.record), 0).physicalOffset, queueOffset);
       },
     );
   }

@@ -26,6 +26,7 @@ interface Found {
 export interface QueryMessageOptions {
   store: {
     readWrittenRecord(physicalOffset: number): Uint8Array | undefined;
+    readCarried?(physicalOffset: number): Uint8Array | undefined;
     isQueued(record: MessageRecord): boolean;
     queryByKey(...query: Query): Found | Promise<Found>;
     queryByTags(...query: Query): Promise<Found>;
@@ -102,7 +103,8 @@ function handleView(options: QueryMessageOptions, request: Request): Response | 
     return { code: ResponseCode.SUCCESS, body };
   };
   // A slave compares its log with its master's by this request, so unflushed records must be found too.
-  const record = options.store.readWrittenRecord(offset) ?? options.store.tiers?.readRecord(offset);
+  const record = options.store.readWrittenRecord(offset) ?? options.store.readCarried?.(offset) ??
+    options.store.tiers?.readRecord(offset);
   if (record !== undefined) return answerWith(record);
   const { tiers } = options.store;
   if (tiers === undefined) throw missing();

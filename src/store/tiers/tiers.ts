@@ -8,8 +8,7 @@
 import type { Buffer } from "node:buffer";
 import { eachAtOnce } from "../../base/objects/object_store.ts";
 import { UnreachableError } from "../../base/unreachable_error.ts";
-import { asBuffer, type MessageRecord, readLong, type RecordFrame } from "../../protocol/message/record.ts";
-import { requireRecord } from "../../protocol/message/records.ts";
+import { asBuffer, readLong, type RecordFrame } from "../../protocol/message/record.ts";
 import type { AnyQueue } from "../queues/any_queue.ts";
 import { bisect } from "../../base/collections/bisect.ts";
 import type { TimeBoundary } from "../queues/queue_entry.ts";
@@ -223,12 +222,6 @@ export class Tiers {
       this.#isFetchingPart = false;
     });
     return undefined;
-  }
-
-  /** `readRecord`, decoded. */
-  readMessage(physicalOffset: number): MessageRecord | undefined {
-    const record = this.readRecord(physicalOffset);
-    return record && requireRecord(record);
   }
 
   /** Fetches the whole parts that may hold the record. @throws UnreachableError */
