@@ -10,7 +10,7 @@ import {
   NoNameServerError,
   onlyBroker,
 } from "../cluster.ts";
-import { ALL_TIME, findMessages, pull, viewMessage } from "../../requests/messages.ts";
+import { pull, viewMessage } from "../../requests/messages.ts";
 import { oneTopic } from "../topics/topic_facts.ts";
 import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { parseOffsetMessageId } from "../../protocol/message/message_id.ts";
@@ -75,28 +75,6 @@ export interface SearchLimits {
   readonly maxCount?: number | undefined;
   readonly fromMs?: number | undefined;
   readonly toMs?: number | undefined;
-}
-
-/** The messages with a key or, if there are none, with that message ID. Oldest first. */
-export async function messagesByKey(
-  cluster: Cluster,
-  query: SearchLimits & { topic: string; key: string },
-  choice: BrokerChoice,
-): Promise<Found[]> {
-  const { topic, key, maxCount = MAX_FOUND, fromMs = ALL_TIME.fromMs, toMs = ALL_TIME.toMs } = query;
-  const brokers = await brokersWith(cluster, topic, choice);
-  const search = (isUniqueKey: boolean) =>
-    cluster.each(
-      brokers,
-      (broker) => findMessages(broker, { topic, key, isUniqueKey, maxCount, fromMs, toMs }),
-    );
-  const found = foundIn(await search(false));
-  return found.length > 0 ? found : foundIn(await search(true));
-}
-
-function foundIn(answers: readonly (readonly [Broker, ReceivedMessage[]])[]): Found[] {
-  return answers.flatMap(([broker, messages]) => messages.map((message): Found => [broker.name, message]))
-    .sort(([, a], [, b]) => a.storeTimestampMs - b.storeTimestampMs);
 }
 
 /** @throws Error if there is no such message, or `choice` leaves several brokers */

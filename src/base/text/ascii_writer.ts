@@ -75,16 +75,6 @@ export class AsciiWriter {
     return this;
   }
 
-  /** Overwrites a number. Unless `value` has `length` characters too, it returns false and the text is invalid. */
-  replaceDecimal(start: number, length: number, value: number): boolean {
-    const end = this.length;
-    this.length = start;
-    const fits = this.decimal(value).length === start + length;
-    this.length = end;
-    this.#isPlain &&= fits;
-    return this.#isPlain;
-  }
-
   #hasRoom(count: number): boolean {
     this.#isPlain &&= this.length + count <= this.bytes.length;
     return this.#isPlain;

@@ -3,7 +3,7 @@
  * DECIDE_ABANDONED, only in rmq: an operator decides the abandoned transactions of a topic, a page at a time. The
  * body is a JSON object whose `ids` selects messages; without that key, all are selected. The response is JSON.
  */
-import { bool, header, type HeaderOf, long, optional, text, withDefault } from "../header.ts";
+import { bool, header, long, optional, text, withDefault } from "../header.ts";
 
 export const ABANDONED_ACTIONS = ["check", "commit", "drop"] as const;
 export type AbandonedAction = typeof ABANDONED_ACTIONS[number];
@@ -19,7 +19,6 @@ export const decideAbandonedRequest = header({
   /** Only report what is selected. */
   dryRun: withDefault(bool, false),
 });
-export type DecideAbandonedRequest = HeaderOf<typeof decideAbandonedRequest>;
 
 export interface DecidedPage {
   /** A transaction with an `error` may still be abandoned. */

@@ -47,7 +47,6 @@ export const masterHeader = header({
   masterEpoch: optional(int),
   syncStateSetEpoch: optional(int),
 });
-export type MasterHeader = HeaderOf<typeof masterHeader>;
 
 export const registerMemberRequest = header({
   clusterName: text,
