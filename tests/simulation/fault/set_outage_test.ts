@@ -21,6 +21,7 @@ test("a set keeps its invariants in every outage, and heals", { timeout }, async
 
 testDefects(outageSchedule, {
   "confirms alone while members are eligible": {
+    firstSeed: 50,
     plant: () =>
       plant(KnownSet.prototype, "learn", (learn) =>
         function (this: KnownSet, stated) {
@@ -29,6 +30,7 @@ testDefects(outageSchedule, {
     found: /is eligible without the acknowledged/,
   },
   "opens with more than the eligible members have": {
+    firstSeed: 66,
     plant: () => plant(ControllerLink.prototype, "endEligibility", () => async (elected) => elected),
     found: /is eligible without the acknowledged|given twice/,
   },

@@ -160,6 +160,32 @@ fault("a slave's access lease has lapsed", {
 });
 
 etcdTest(
+  "doctor blames a member's lapsed access lease on what keeps it from following",
+  () =>
+    Site.with(async (site) => {
+      const inner = JSON.stringify({ accessKey: "inner", secretKey: passwordOf("inner") });
+      const keyFile = join(site.directory, "key");
+      writeFileSync(keyFile, passwordOf("root"), { mode: 0o600 });
+      site.access.credentials = { accessKey: "root", secretKey: passwordOf("root") };
+      site.arguments = ["--access-key", "root", "--secret-key-file", keyFile];
+      const { members } = await site.controlledSet(
+        3,
+        ...CLOSED,
+        `innerClientAuthenticationCredentials=${inner}`,
+      );
+      const secretFile = join(site.directory, "secret");
+      writeFileSync(secretFile, "a secret that the master does not have", { mode: 0o600 });
+      await members[2].stop();
+      await sparingly(async () =>
+        /isInSync": ?false/.test(await site.rmq.ok("broker", "set", "--json", ...site.arguments))
+      );
+      await members[2].start(`haSecretFile=${secretFile}`);
+      await sparingly(async () => /access lease has lapsed/.test((await members[2].readiness())[1]));
+      await problems(site, "slaveDetached");
+    }),
+);
+
+etcdTest(
   "an election keeps the uptime, tools name slaves, and a dead member stays listed until it is forgotten",
   () =>
     Site.with(async (site) => {

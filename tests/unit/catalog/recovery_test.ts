@@ -83,6 +83,9 @@ catalogTest(
     const { a, b, rmq } = cluster;
     const slave = await cluster.slaveOf(b);
     await cluster.createUser("alice");
+    // A master with an empty log would wait for its slave.
+    await cluster.rmq.ok("topic", "create", "T");
+    await cluster.rmq.ok("message", "send", "T", "x", "-b", "broker-b");
     const putBack = [await cluster.snapshot(a), await cluster.snapshot(b)];
     await cluster.start(slave);
     await cluster.settled();

@@ -86,8 +86,8 @@ const show = adminCommand({
   ],
   json: `{"sets": [{"broker", "cluster", "masterId", "isMasterAlive", "epoch", "syncStateSetEpoch",
   "election": {"timeMs", "reason", "controller"},
-  "members": [{"id", "address", "isAlive", "isInSync", "isEligible", "heardBy": [controllers], "logEpoch", "logMaxOffset",
-    "absence": silent|noMaster|notFollowing|catchingUp, "problem"}]}]}`,
+  "members": [{"id", "address", "isAlive", "isInSync", "isEligible", "heardBy": [controllers],
+    "logEpoch", "logMaxOffset", "absence": silent|noMaster|notFollowing|catchingUp, "problem"}]}]}`,
   async run({ cluster, given, operands: [name], out }) {
     if (name?.includes("=")) throw new UsageError("to change a key, run `rmq broker config set`.");
     const api = await connect(cluster, given.controller);

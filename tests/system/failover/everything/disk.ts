@@ -40,10 +40,6 @@ export class Disk {
     rmSync(join(this.#path, "filler"), { force: true });
   }
 
-  empty(): void {
-    rmSync(this.store, { recursive: true });
-  }
-
   /** The names of the log's files, oldest first. */
   logFiles(): string[] {
     return readdirSync(join(this.store, "commitlog")).filter((name) => /^\d+$/.test(name)).sort();

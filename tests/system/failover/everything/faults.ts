@@ -106,10 +106,12 @@ export class Faults {
     const { revoked } = this.#administrator;
     const revokedCount = revoked.length + 2;
     await site.until("more revocations", () => revoked.length >= revokedCount);
+    // Keeps its users outdated during the probes.
+    if (isLeftBehind) stage.network?.cut(away.host, master.host);
     await away.start();
     await site.until(`${member.name} to answer`, () => site.client.connection(away.address));
     await this.#probeAll(member, guests);
-    if (isLeftBehind) await this.#replaceStore(member);
+    stage.network?.heal();
     await site.inSync();
     await this.elect(member);
   }
@@ -119,16 +121,6 @@ export class Faults {
     for (const user of guests) {
       await Promise.all(WAY_NAMES.map((way) => probe(this.#stage, member, user, way)));
     }
-  }
-
-  /** A member can't follow once its master has deleted what it needs next. */
-  async #replaceStore(member: Member): Promise<void> {
-    const server = this.#stage.serverOf(member);
-    const brokerId = await this.#idOf(member);
-    await server.stop();
-    member.disk.empty();
-    await this.#stage.insist("broker", "forget", SET.brokerName, brokerId, "--yes");
-    await server.start();
   }
 
   async #idOf(member: Member): Promise<string> {

@@ -8,6 +8,7 @@ import { decodeBrokerHealth } from "../../../../src/protocol/bodies/broker_healt
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { type BrokerSet, type Member, newBrokerSet, positionAt } from "../../../harness/broker_set.ts";
 import { eventually, until } from "../../../harness/until.ts";
+import { Rmq } from "../../cli/admin/rmq.ts";
 import { TIMEOUT_MS, unlessReopening, withSet } from "./controlled/set_steps.ts";
 
 const EVERY_HOUR = Array.from({ length: 24 }, (_, hour) => hour).join(";");
@@ -83,6 +84,8 @@ test(
       assert.equal(await positionAt(slave, "T", "reader"), 1);
       const [{ path, mayBeOnlyCopy }] = await asideStoresOf(slave);
       assert.equal(mayBeOnlyCopy, true);
+      const { checks } = JSON.parse((await new Rmq(set.nameServer.address).run(["doctor", "--json"])).out);
+      assert.ok(checks.find(({ code }) => code === "asideStoreKept").finding.includes(path));
       assert.ok(readFileSync(join(path, FIRST_FILE)).includes("old"));
     } finally {
       await set.stop();
