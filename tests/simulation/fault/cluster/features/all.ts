@@ -13,6 +13,7 @@ import { rot } from "./rot.ts";
 import { tiers } from "./tiers.ts";
 import { work } from "./work.ts";
 import { mirror } from "./mirror.ts";
+import { movedSessions } from "./moved_sessions.ts";
 import { MQTT } from "./mqtt.ts";
 import { OPERATIONS } from "./operations.ts";
 import { pipelines } from "./pipelines.ts";
@@ -33,6 +34,7 @@ export const FEATURES: readonly Feature[] = [
   ...FAULTS,
   lostMinority,
   ...MQTT,
+  movedSessions,
   revocations,
   ...OLD_FILES,
   tiers,
