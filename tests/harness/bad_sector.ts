@@ -70,6 +70,6 @@ export function rotText(store: string, text: string): void {
   const position = readFileSync(firstLogFile(store)).indexOf(text);
   assert.ok(position >= 0, `the log lacks ${text}`);
   const fd = openSync(firstLogFile(store), "r+");
-  writeSync(fd, "?", position);
+  writeSync(fd, new TextEncoder().encode("?"), 0, 1, position);
   closeSync(fd);
 }

@@ -33,7 +33,8 @@ export function eraseBadPages(file: StoreFile, position: number, bytes: number, 
       start - start % entryBytes,
       Math.min(Math.ceil(end / entryBytes) * entryBytes, sizeBytes),
     ];
-    if (to - from > MAX_ERASED_BYTES) return hasErased;
+    const isWholeFile = to - from === sizeBytes && sizeBytes > PAGE_BYTES;
+    if (isWholeFile || to - from > MAX_ERASED_BYTES) return hasErased;
     file.writeAt(new Uint8Array(to - from), from);
     logger.error("{path} can't be read from byte {from} to {to}; erased, to be repaired", {
       path: file.path,

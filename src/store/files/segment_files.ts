@@ -233,8 +233,10 @@ export class SegmentFiles {
 
   /** @returns whether the call that has failed with `error` may succeed now */
   #erase(error: unknown, offset: number, bytes: number): boolean {
-    return this.#erasableEntryBytes !== undefined && isMediumError(error) &&
-      eraseBadPages(this.file(offset), offset % this.fileBytes, bytes, this.#erasableEntryBytes);
+    if (this.#erasableEntryBytes === undefined || !isMediumError(error)) return false;
+    // This fails if the device is gone, whose page cache would still take the zeros.
+    this.#files.syncDirectory(this.directory);
+    return eraseBadPages(this.file(offset), offset % this.fileBytes, bytes, this.#erasableEntryBytes);
   }
 
   /** Replaces damaged bytes within one file, without postponing the file's expiry. Durable after `sync`. */

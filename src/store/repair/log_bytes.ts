@@ -33,11 +33,17 @@ export interface IntactRun extends LogRange {
 }
 
 /** Reads within one file, up to the first unreadable page. @throws other I/O errors */
-export async function readablePrefix(segments: SegmentFiles, offset: number, bytes: number): Promise<Buffer> {
+export async function readablePrefix(
+  segments: SegmentFiles,
+  offset: number,
+  bytes: number,
+  onUnreadable: () => void,
+): Promise<Buffer> {
   const target = Buffer.allocUnsafe(bytes);
   const read = (from: number, to: number) =>
     segments.probe(target.subarray(from, to), offset + from).catch((error) => {
       if (!isMediumError(error)) throw error;
+      onUnreadable();
       return 0;
     });
   let filled = await read(0, bytes);

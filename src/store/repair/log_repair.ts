@@ -71,6 +71,8 @@ type Witness = (other: LogBytes) => Promise<boolean>;
 export class LogRepair {
   readonly local: LogBytes;
   repairCount = 0;
+  /** Reads that the disk has failed. What was not found meanwhile may still be there. */
+  failedReadCount = 0;
   readonly #options: LogRepairOptions;
   readonly #inOrder = serially();
   #damaged: DamagedRange[] = [];
@@ -79,7 +81,7 @@ export class LogRepair {
     this.#options = options;
     this.local = new LogBytes((offset, bytes) => {
       options.stopping?.throwIfAborted();
-      return readablePrefix(options.segments, offset, bytes);
+      return readablePrefix(options.segments, offset, bytes, () => this.failedReadCount++);
     }, options);
   }
 

@@ -34,8 +34,8 @@ export interface QueueRepairOptions {
 
 /** One attempt. Entries are addressed by index, which in a queue without batches is the queue offset. */
 export class QueueRepair {
-  /** The part of the log in which the damaged entries' messages were sought. */
-  searched: LogRange = { startOffset: 0, endOffset: 0 };
+  /** The damaged parts of the log, in which messages of the damaged entries may be. */
+  readonly gaps: LogRange[] = [];
   /** The queue offsets of the entries that were rebuilt, as far as the log has their messages. */
   covered = { from: 0, end: 0 };
   hasWritten = false;
@@ -82,12 +82,12 @@ export class QueueRepair {
     const { cutCount, end: queueEnd, filesStart } = entries;
     const [first, before] = await this.#nearestSound(index, -1, filesStart);
     const [last, after] = await this.#nearestSound(index, 1, queueEnd - 1);
-    this.searched = {
+    const searched = {
       startOffset: before?.physicalOffset ?? 0,
       endOffset: after === undefined ? lastPhysicalEnd : after.physicalOffset + after.size,
     };
-    const units = await this.#unitsIn(this.searched);
-    const hasAll = this.#options.logRepair.damageIn(this.searched).length === 0;
+    const units = await this.#unitsIn(searched);
+    const hasAll = this.gaps.length === 0;
     this.covered = { from: before ? before.baseOffset + 1 : 0, end: after?.baseOffset ?? maxOffset };
     // A unit's index follows only from counting.
     if (isBatched && !hasAll) return;
@@ -148,7 +148,14 @@ export class QueueRepair {
 
   async #unitsIn(range: LogRange): Promise<BatchUnit[]> {
     let units: BatchUnit[] = [];
-    for await (const { frames, bytes } of this.#options.logRepair.walk(range)) {
+    let walkedEnd = range.startOffset;
+    const noteGapBefore = (endOffset: number) => {
+      const startOffset = Math.max(walkedEnd, this.#options.log.minOffset);
+      if (startOffset < endOffset) this.gaps.push({ startOffset, endOffset });
+    };
+    for await (const { frames, bytes, startOffset, endOffset } of this.#options.logRepair.walk(range)) {
+      noteGapBefore(startOffset);
+      walkedEnd = endOffset;
       for (const frame of frames) {
         const unit = frame.physicalOffset < range.endOffset ? this.#unitOf(frame, bytes) : undefined;
         // Earlier messages belong to a deleted topic of the same name.
@@ -156,6 +163,7 @@ export class QueueRepair {
         if (unit !== undefined) units.push(unit);
       }
     }
+    noteGapBefore(range.endOffset);
     return units;
   }
 

@@ -18,6 +18,8 @@ import { QueueRepair } from "./queue_repair.ts";
 const logger = getLogger(["rmq", "store"]);
 
 const RETRY_MS = 2000;
+/** A disk may recover, and a member may be upgraded. */
+const LOST_RETRY_MS = 60_000;
 /** How long readers pass a place that a check could not repair, before it is checked again. */
 const PASS_MS = 600_000;
 /** Shorter than the timeout of clients. */
@@ -70,6 +72,7 @@ export class Repairs implements DamageGuard {
   readonly #checks = new Map<string, Check>();
   readonly #queuesInOrder = serially();
   #timer: Timer | undefined;
+  #nextLostRetryMs = 0;
 
   constructor(options: RepairsOptions) {
     this.#options = options;
@@ -188,6 +191,7 @@ export class Repairs implements DamageGuard {
 
   async #run(place: string, suspect: Suspect): Promise<void> {
     const { clock, forgetCached } = this.#options;
+    const { failedReadCount } = this.log;
     const verdict = await this.#repair(suspect).catch((error): Verdict => (
       { mayPass: false, reason: messageOf(error) }
     ));
@@ -200,7 +204,8 @@ export class Repairs implements DamageGuard {
     if (verdict.reason !== undefined && verdict.reason !== check.verdict?.reason) {
       logger.error("{place} can't be repaired: {reason}", { place, reason: verdict.reason });
     }
-    check.verdict = { ...verdict, untilMs: clock.monotonicMs() + (verdict.mayPass ? PASS_MS : RETRY_MS) };
+    const mayPass = verdict.mayPass && this.log.failedReadCount === failedReadCount;
+    check.verdict = { ...verdict, mayPass, untilMs: clock.monotonicMs() + (mayPass ? PASS_MS : RETRY_MS) };
   }
 
   /** @returns undefined if the place can be read again */
@@ -232,10 +237,11 @@ export class Repairs implements DamageGuard {
       this.#queueRepairCount++;
     }
     if (isSound) return queue.isBatched && !repair.hasWritten ? { mayPass: true } : undefined;
-    return {
-      mayPass: this.log.damageIn(repair.searched).every(({ isLost }) => isLost),
-      covered: repair.covered,
-    };
+    if (repair.gaps.length === 0) return { mayPass: true };
+    // A gap without known damage has just been repaired.
+    const mayPass = repair.gaps.map((gap) => this.log.damageIn(gap))
+      .every((ranges) => ranges.length > 0 && ranges.every(({ isLost }) => isLost));
+    return { mayPass, covered: repair.covered };
   }
 
   #retry(): void {
@@ -248,7 +254,9 @@ export class Repairs implements DamageGuard {
         void this.#run(place, check.suspect);
       }
     }
-    for (const range of this.log.damaged) if (!range.isLost) this.#check({ range });
+    const includesLost = nowMs >= this.#nextLostRetryMs;
+    if (includesLost) this.#nextLostRetryMs = nowMs + LOST_RETRY_MS;
+    for (const range of this.log.damaged) if (includesLost || !range.isLost) this.#check({ range });
   }
 
   #placeOf({ range, entry }: Suspect): string {

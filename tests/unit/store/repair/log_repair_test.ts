@@ -219,3 +219,13 @@ test("a bad sector in the page that is being appended to costs nothing, even wit
   await a.open();
   assert.deepEqual(await bodiesOf(a.store, "T"), sent);
 });
+
+test("a sector that can be read again is not reported any more", async () => {
+  const { a } = await pair();
+  a.others.length = 0;
+  const fault = badRecord(a, "T", 0, 5);
+  await a.scrub();
+  assert.ok(a.store.repairs.damage[0].isLost);
+  fault.remove();
+  await a.until(() => a.store.repairs.damage.length === 0);
+});

@@ -8,7 +8,7 @@ import type { StoreOptions } from "../../../../src/store/message_store.ts";
 import { RepairPendingError } from "../../../../src/store/read/damage_guard.ts";
 import { badEntry, badPage } from "../../../harness/bad_sector.ts";
 import { bodiesOf, draft, visible } from "../../../harness/store.ts";
-import { eventually, until } from "../../../harness/until.ts";
+import { eventually, turns, until } from "../../../harness/until.ts";
 import { Member } from "./scene.ts";
 
 const QUEUE = "/store/consumequeue/T/0";
@@ -160,3 +160,21 @@ for (const stop of ["no", "a clean", "an unclean"]) {
     assert.deepEqual(await bodiesOf(a.store, "T"), sent);
   });
 }
+
+test("a disk that returns nothing for a while costs no message, whenever it recovers", async () => {
+  for (const consumeQueueFileBytes of [2000, 10_000]) {
+    for (let times = 1; times < 60; times++) {
+      const { a, sent } = await filled({ consumeQueueFileBytes }, 10);
+      const fault = a.files.fail({ operation: "read", code: "EIO", times });
+      let bodies: string[] | undefined;
+      while (bodies === undefined) {
+        bodies = await bodiesOf(a.store, "T").catch(() => undefined);
+        a.clock.advance(2000);
+        await turns(1);
+      }
+      assert.deepEqual(bodies, sent, `after ${times} failed reads`);
+      fault.remove();
+      await a.until(() => a.store.repairs.damage.length === 0);
+    }
+  }
+});
