@@ -7,6 +7,7 @@ import { Buffer } from "node:buffer";
 import { Durability } from "../../../../src/broker/durability/durability.ts";
 import { Cursors } from "../../../../src/broker/pop/cursors/cursors.ts";
 import { PendingOffsetCommits } from "../../../../src/broker/pop/cursors/pending_offset_commits.ts";
+import { MixedPop } from "../../../../src/broker/pop/mixed_pop.ts";
 import { Retained } from "../../../../src/mqtt/messages/retained.ts";
 import { SysFlag } from "../../../../src/protocol/message/sys_flag.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
@@ -100,6 +101,10 @@ const BY_RULE: Record<Rule, [Defect, ...Defect[]]> = {
           for (const cursor of this.all()) cursor.raise(cursor.next);
         }),
     features: "popping,failing handlers,kills",
+  }, {
+    name: "pops by the subscription of the member that asks",
+    plant: () => plant(MixedPop, "of", () => () => undefined),
+    features: "deploys",
   }],
   "attempts": [{
     name: "gives a group one retry too few",

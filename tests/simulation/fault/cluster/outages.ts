@@ -8,7 +8,7 @@ import type { World } from "./world.ts";
 /** By then every client has read the routes again. */
 export const ROUTE_REFRESH_MS = 35_000;
 /** The slowest sync that began during a fault has ended, and a restarted server serves. */
-const AFTERMATH_MS = 8000;
+export const AFTERMATH_MS = 8000;
 /** The packets that a fault has held back have arrived. */
 const RETRANSMISSION_MS = 1000;
 /** How far the progress of delays that a master has saved, or its slaves have copied, can lag. */

@@ -87,7 +87,12 @@ export async function runPlan({ seed, features, steps }: Plan): Promise<Result> 
   const result = {
     violation: model.violation,
     story: [...world.story],
-    counts: { ...model.counts, events, seconds: Math.round(elapsedMs / 1000) },
+    counts: {
+      ...model.counts,
+      soleHolders: world.soleHolderCount,
+      events,
+      seconds: Math.round(elapsedMs / 1000),
+    },
     digest: crc32([events, elapsedMs, ...model.history].join()),
   };
   await end(world);

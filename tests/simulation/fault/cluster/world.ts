@@ -27,6 +27,8 @@ export class World {
   readonly processes = new Set<Process>();
   /** Set once no step follows. Handlers succeed from then on. */
   isHealing = false;
+  /** How often the check of progress had to bring a lost member back. */
+  soleHolderCount = 0;
   /** Faults that have not healed, and work that has not ended. */
   readonly pending = new Set<{ readonly name: string }>();
   readonly #hosts = new Map<string, Host>();

@@ -79,7 +79,7 @@ async function crowdDisks(world: World, random: SeededRandom, away: Group): Prom
 /** @param hasGroup whether the brokers know a group that waits for the message */
 function goesWithLog(world: World, { topic }: Message, hasGroup = true): boolean {
   const isKept = hasGroup && world.servers.brokers[0].settings.keepUntilConsumed;
-  return !(topic === TOPIC && (isKept || world.has("long retention") || world.has("tiers")));
+  return !(isKept || world.has("tiers") || topic === TOPIC && world.has("long retention"));
 }
 
 /** The deletion must not hide what another reader has lost before. */

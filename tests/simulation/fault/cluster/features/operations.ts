@@ -12,6 +12,7 @@ import { TOPIC } from "../producers.ts";
 import { sleep } from "../runtime/process.ts";
 import type { World } from "../world.ts";
 import { ANY_GROUP } from "./groups.ts";
+import { INSPECTOR } from "./mirror.ts";
 
 const SHORT_RETENTION_MS = 20_000;
 
@@ -94,6 +95,24 @@ export const OPERATIONS: Feature[] = [
       () => [{ allows: "repeat", decision: "resend", covers }],
     );
   }),
+  operation("purges", 0.1, (world, random) => {
+    const { operator, model, groups } = world;
+    return operator.change(`topic purge ${TOPIC}${pick(random, ["", " --before 5s"])}`, (shown) => {
+      world.tell(`  shows: ${shown}`);
+      const excuse = (readers: string[], words: string) => {
+        const count = Number(new RegExp(`\\b${words} (\\d+)`).exec(shown)?.[1] ?? 0);
+        model.excuse({
+          allows: "loss",
+          decision: "purge",
+          readers,
+          covers: isOfTopic,
+          maxCount: () => count,
+        });
+      };
+      for (const { name, readers } of groups) excuse(readers, `${name} loses`);
+      excuse([INSPECTOR], "Purge");
+    });
+  }),
   operation("mode switches", 0.2, async ({ operator }, _, group) => {
     if (group.mode !== "pop" && group.mode !== "pull") return;
     group.kill();
@@ -150,9 +169,15 @@ export const OPERATIONS: Feature[] = [
     while (!await group.listDeadLetters()) await sleep(2000);
     await operator.insist(`group delete ${group.name} --dlq --yes`, /no group|unknown group|does not exist/);
     await operator.insist(group.creation);
-    const letters = new Set(group.readers.flatMap((reader) => model.deadLettersOf(reader)));
-    group.beginExcuse({ allows: "loss", decision: "deleted group", covers: ({ id }) => letters.has(id) })
-      .end();
+    // Its retries and dead letters go with it, and their originals may be gone.
+    const copied = new Set(
+      model.messages.filter(({ id }) =>
+        group.readers.some((reader) =>
+          model.attemptsOf(reader, id) > 0 || model.deadLettersOf(reader).includes(id)
+        )
+      ),
+    );
+    group.beginExcuse({ allows: "loss", decision: "deleted group", covers: (one) => copied.has(one) }).end();
     model.listedDeadLetters(group.readers, []);
     group.start();
   }),

@@ -10,6 +10,7 @@ export const DECISIONS = {
   "clean session": "An MQTT client asked for a subscription that ends with its connection.",
   "reset": "The operator agreed to the preview of `offset reset`.",
   "skip": "The operator agreed to the question of `group skip`.",
+  "purge": "The operator agreed to the question of `topic purge`.",
   "resend": "The operator resent dead letters.",
   "mode switch": "The application changed between popping and pulling, which knows only one offset.",
   "deleted group": "The operator deleted the group with its progress.",
