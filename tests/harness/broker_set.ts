@@ -2,19 +2,12 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { grpcServers } from "../../src/cli/server/grpc.ts";
 import { ResponseCode } from "../../src/protocol/response_code.ts";
-import { systemClock } from "../../src/base/loop/system_clock.ts";
-import { type BrokerOptions, type RunningBroker, startBroker } from "../../src/broker/broker.ts";
+import type { BrokerOptions, RunningBroker } from "../../src/broker/broker.ts";
 import { parseOffsets } from "../../src/broker/offsets/offset_table.ts";
-import { liveConfig } from "../../src/cli/server/live_config.ts";
 import { AdminApi } from "../../src/client/admin_api.ts";
 import { MasterApi } from "../../src/requests/master_api.ts";
-import { mqttServers } from "../../src/cli/server/mqtt.ts";
-import { loadBrokerConfiguration } from "../../src/config/broker_config.ts";
-import { loadNameServerConfiguration } from "../../src/config/name_server_config.ts";
-import { sourceOfPairs } from "../../src/config/sources.ts";
-import { type NameServer, startNameServer } from "../../src/namesrv/name_server.ts";
+import type { NameServer } from "../../src/namesrv/name_server.ts";
 import { encodeGroupConfig, groupConfig } from "../../src/protocol/bodies/subscription_group.ts";
 import { RequestCode } from "../../src/protocol/request_code.ts";
 import { pullRequest } from "../../src/protocol/headers/pull.ts";
@@ -22,6 +15,7 @@ import { PullSysFlag } from "../../src/protocol/message/sys_flag.ts";
 import type { Command } from "../../src/remoting/command.ts";
 import { RemotingClient } from "../../src/remoting/client.ts";
 import { RemotingIoError } from "../../src/remoting/errors.ts";
+import { localBrokerPairs, startLocalBroker, startLocalNameServer } from "./local_servers.ts";
 import { freeBrokerPort } from "./processes/ports.ts";
 import { type Sending, sendRequest } from "./requests.ts";
 import { eventually } from "./until.ts";
@@ -49,16 +43,7 @@ export class Member {
 
   /** @param more extra configuration for this start only */
   async start(options: Partial<BrokerOptions> = {}, ...more: string[]): Promise<void> {
-    const { configuration } = loadBrokerConfiguration({
-      overriding: [sourceOfPairs("test", [...this.#pairs, ...more])],
-    });
-    this.broker = await startBroker({
-      settings: () => configuration.settings,
-      config: liveConfig(configuration, () => systemClock.nowMs()),
-      configBlackList: configuration.blackList,
-      servers: [...grpcServers(configuration.settings), ...mqttServers(configuration.settings)],
-      ...options,
-    });
+    this.broker = await startLocalBroker([...this.#pairs, ...more], options);
   }
 
   async stop(): Promise<void> {
@@ -115,35 +100,20 @@ export interface BrokerSet {
 /** @param pairs the configuration of both brokers, `key=value` in Apache's names; `tls.*` applies to all */
 export async function newBrokerSet(...pairs: string[]): Promise<BrokerSet> {
   const directory = mkdtempSync(join(tmpdir(), "rmq-set-"));
-  const { configuration } = loadNameServerConfiguration({
-    overriding: [sourceOfPairs("test", [
-      "listenPort=0",
-      "bindAddress=127.0.0.1",
-      `kvConfigPath=${join(directory, "kvConfig.json")}`,
-      `configStorePath=${join(directory, "namesrv.properties")}`,
-      "supportActingMaster=true",
-      "notifyMinBrokerIdChanged=true",
-      ...pairs.filter((pair) => pair.startsWith("tls.")),
-    ])],
-  });
-  const nameServer = await startNameServer(configuration.settings, { config: liveConfig(configuration) });
+  const nameServer = await startLocalNameServer(
+    directory,
+    "supportActingMaster=true",
+    "notifyMinBrokerIdChanged=true",
+    ...pairs.filter((pair) => pair.startsWith("tls.")),
+  );
   const client = new RemotingClient();
   const members: Member[] = [];
   const member = async (name: string, ...own: string[]) => {
     const port = await freeBrokerPort();
     const store = join(directory, name);
     const made = new Member(name, port, store, [
-      `listenPort=${port}`,
-      "bindAddress=127.0.0.1",
-      "brokerIP1=127.0.0.1",
-      "brokerIP2=127.0.0.1",
-      "brokerName=broker-a",
-      `namesrvAddr=${nameServer.address}`,
-      `storePathRootDir=${store}`,
-      "mappedFileSizeCommitLog=1048576",
+      ...localBrokerPairs("broker-a", port, store, nameServer.address),
       "mappedFileSizeConsumeQueue=20000",
-      "maxHashSlotNum=1000",
-      "maxIndexNum=4000",
       "diskSpaceWarningLevelRatio=99",
       ...pairs,
       ...own,

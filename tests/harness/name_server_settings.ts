@@ -7,6 +7,10 @@ import { sourceOfPairs } from "../../src/config/sources.ts";
 
 /** @param directory takes its files */
 export function nameServerSettingsOf(directory: string, ...pairs: string[]): NameServerSettings {
+  return nameServerConfigurationOf(directory, ...pairs).settings;
+}
+
+export function nameServerConfigurationOf(directory: string, ...pairs: string[]) {
   const source = sourceOfPairs("test", [
     "listenPort=0",
     "bindAddress=127.0.0.1",
@@ -14,5 +18,5 @@ export function nameServerSettingsOf(directory: string, ...pairs: string[]): Nam
     `configStorePath=${join(directory, "namesrv.properties")}`,
     ...pairs,
   ]);
-  return loadNameServerConfiguration({ overriding: [source] }).configuration.settings;
+  return loadNameServerConfiguration({ overriding: [source] }).configuration;
 }

@@ -5,18 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Clock } from "../../../src/base/loop/clock.ts";
 import { systemClock } from "../../../src/base/loop/system_clock.ts";
-import { type RunningBroker, startBroker } from "../../../src/broker/broker.ts";
-import { amqpServers } from "../../../src/cli/server/amqp.ts";
-import { grpcServers } from "../../../src/cli/server/grpc.ts";
-import { liveConfig } from "../../../src/cli/server/live_config.ts";
-import { mqttServers } from "../../../src/cli/server/mqtt.ts";
+import type { RunningBroker } from "../../../src/broker/broker.ts";
 import type { ClusterOptions } from "../../../src/admin/cluster.ts";
 import { Consumer, type ConsumerOptions } from "../../../src/client/consumer.ts";
 import { Producer } from "../../../src/client/producer.ts";
-import { loadBrokerConfiguration } from "../../../src/config/broker_config.ts";
-import { loadNameServerConfiguration } from "../../../src/config/name_server_config.ts";
-import { sourceOfPairs } from "../../../src/config/sources.ts";
-import { startNameServer } from "../../../src/namesrv/name_server.ts";
+import { localBrokerPairs, startLocalBroker, startLocalNameServer } from "../../harness/local_servers.ts";
 import { Rmq } from "../../unit/cli/admin/rmq.ts";
 import { etcdMembers } from "../failover/etcd.ts";
 import { LOCAL } from "../failover/server.ts";
@@ -28,7 +21,6 @@ import { freeBrokerPort, freePort } from "../../harness/processes/ports.ts";
 import { openProxy } from "../../unit/proxy/open_proxy.ts";
 import type { Target } from "./alerts.ts";
 
-const AMQP_WORKER = new URL("../../unit/amqp/worker_main.ts", import.meta.url).href;
 export const LOG_FILE_BYTES = 1 << 20;
 
 export class SiteBroker {
@@ -58,15 +50,7 @@ export class SiteBroker {
   /** Stops it first if it runs. @param more configuration for this start only */
   async start(...more: string[]): Promise<this> {
     await this.stop();
-    const { configuration } = loadBrokerConfiguration({
-      overriding: [sourceOfPairs("test", [...this.pairs, ...more])],
-    });
-    const { settings } = configuration;
-    this.running = await startBroker({
-      settings: () => configuration.settings,
-      config: liveConfig(configuration),
-      configBlackList: configuration.blackList,
-      servers: [...grpcServers(settings), ...mqttServers(settings), ...amqpServers(settings, AMQP_WORKER)],
+    this.running = await startLocalBroker([...this.pairs, ...more], {
       files: this.disk.files,
       clock: this.#clock,
     });
@@ -118,16 +102,8 @@ export class Site {
 
   async nameServer(...pairs: string[]) {
     const port = await freePort();
-    const { configuration } = loadNameServerConfiguration({
-      overriding: [sourceOfPairs("test", [
-        `listenPort=${port}`,
-        "bindAddress=127.0.0.1",
-        `kvConfigPath=${join(this.directory, "kvConfig.json")}`,
-        `configStorePath=${join(this.directory, `${port}.properties`)}`,
-        ...pairs,
-      ])],
-    });
-    const open = () => startNameServer(configuration.settings, { config: liveConfig(configuration) });
+    const own = [`listenPort=${port}`, `configStorePath=${join(this.directory, `${port}.properties`)}`];
+    const open = () => startLocalNameServer(this.directory, ...own, ...pairs);
     let server: Awaited<ReturnType<typeof open>> | undefined = await open();
     const { address } = server;
     const stop = async () => server = await server?.stop() ?? undefined;
@@ -142,17 +118,9 @@ export class Site {
     const [port, metricsPort] = [await freeBrokerPort(), await freePort()];
     const store = join(this.directory, `store-${port}`);
     const broker = new SiteBroker(port, metricsPort, store, [
-      `brokerName=${name}`,
-      `listenPort=${port}`,
-      "bindAddress=127.0.0.1",
-      "brokerIP1=127.0.0.1",
-      "brokerIP2=127.0.0.1",
-      `namesrvAddr=${this.nameServers.join(";")}`,
-      `storePathRootDir=${store}`,
+      ...localBrokerPairs(name, port, store, this.nameServers.join(";")),
       `mappedFileSizeCommitLog=${LOG_FILE_BYTES}`,
       "mappedFileSizeConsumeQueue=200000",
-      "maxHashSlotNum=1000",
-      "maxIndexNum=4000",
       "metricsExporterType=PROM",
       "metricsPromExporterHost=127.0.0.1",
       `metricsPromExporterPort=${metricsPort}`,

@@ -10,7 +10,7 @@ import type { BrokerOptions } from "../../../src/broker/broker.ts";
 import { isSameStamp } from "../../../src/catalog/history.ts";
 import type { ChangeAnswer, HandOver, SetRemoval } from "../../../src/catalog/questions.ts";
 import { sealedAsk, type Transport } from "../../../src/catalog/sealed.ts";
-import { type NameServer, startNameServer } from "../../../src/namesrv/name_server.ts";
+import type { NameServer } from "../../../src/namesrv/name_server.ts";
 import type { CatalogStatus } from "../../../src/protocol/bodies/catalog.ts";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import { RemotingClient } from "../../../src/remoting/client.ts";
@@ -20,10 +20,10 @@ import { RemotingServer } from "../../../src/remoting/server.ts";
 import { adminPeer, ask } from "../../../src/requests/ask.ts";
 import { catalogStatus } from "../../../src/requests/catalog.ts";
 import { finishRestore } from "../../../src/store/backup/restore.ts";
+import { localBrokerPairs, startLocalNameServer } from "../../harness/local_servers.ts";
 import { CLOSED, passwordOf, pull, ROOT_USER, send, signed } from "../access/closed_broker.ts";
 import { Rmq } from "../cli/admin/rmq.ts";
 import { Member } from "../../harness/broker_set.ts";
-import { nameServerSettingsOf } from "../../harness/name_server_settings.ts";
 import { bodyOf, recordsIn } from "../../harness/requests.ts";
 import { eventually } from "../../harness/until.ts";
 import { freeBrokerPort, freePort } from "../../harness/processes/ports.ts";
@@ -96,9 +96,7 @@ export class CatalogCluster {
   async startNameServer(): Promise<void> {
     const pairs = ["namesrvAuthenticationEnabled=true", ROOT_USER, signingAs("inner"), ...this.pairs];
     const directory = join(this.directory, "namesrv");
-    this.nameServer = await startNameServer(
-      nameServerSettingsOf(directory, `listenPort=${this.#nameServerPort}`, ...pairs),
-    );
+    this.nameServer = await startLocalNameServer(directory, `listenPort=${this.#nameServerPort}`, ...pairs);
   }
 
   async stopNameServer(): Promise<void> {
@@ -256,17 +254,8 @@ export class CatalogCluster {
     const port = await freeBrokerPort();
     const store = join(this.directory, folder);
     return new Member(name, port, store, [
-      `listenPort=${port}`,
-      "bindAddress=127.0.0.1",
-      "brokerIP1=127.0.0.1",
-      "brokerIP2=127.0.0.1",
-      `brokerName=${name}`,
-      `namesrvAddr=${this.nameServerAddress}`,
-      `storePathRootDir=${store}`,
-      "mappedFileSizeCommitLog=1048576",
+      ...localBrokerPairs(name, port, store, this.nameServerAddress),
       "mappedFileSizeConsumeQueue=20000",
-      "maxHashSlotNum=1000",
-      "maxIndexNum=4000",
       "diskSpaceWarningLevelRatio=99",
       // No wait for a follower ends because the machine is busy.
       "slaveTimeout=60000",
