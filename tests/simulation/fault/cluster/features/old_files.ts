@@ -138,7 +138,7 @@ export const OLD_FILES: Feature[] = [
     needs: ["days away"],
     keys: [`timerMaxDelaySec=${2 * LONG_DELAY_MS / 1000}`],
   },
-  { name: "crowded disks", chance: 0, ...whileGroupIsAway(crowdDisks) },
+  { name: "crowded disks", chance: 0.15, ...whileGroupIsAway(crowdDisks) },
   {
     name: "forced deletion",
     chance: 0.4,

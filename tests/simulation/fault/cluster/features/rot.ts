@@ -12,7 +12,7 @@ const LOG = `${STORE}/commitlog`;
 
 export const rot: Feature = {
   name: "rot",
-  chance: 0,
+  chance: 0.15,
   keys: ["scrubIntervalMs=20000"],
   needs: ["cluster init"],
   act(world, random) {
