@@ -109,9 +109,13 @@ async function topicContents(removal: Removal): Promise<string[]> {
   const extras = await topicExtras(cluster, [master]);
   const found = await inParallel([...master.topics], async ([topic, config]) => {
     const kind = kindOfTopic(topic, reserved);
-    if (kind === "system" || kind === "retry" || topic === PROBE_TOPIC) return [];
+    if (kind === "system" || topic === PROBE_TOPIC) return [];
     const stats = await topicStats(master, topic);
     const count = stats === undefined ? 0 : countsOf(stats).messages;
+    if (kind === "retry") {
+      const isUnread = count > 0 && (await readersOf(master, config)).length === 0;
+      return isUnread ? [`no group has read ${count} retries in ${topic}`] : [];
+    }
     if (kind === "dlq") return count > extras.of(topic).settled ? [`${topic} has dead letters`] : [];
     return [
       ...others.some(({ topics }) => topics.has(topic)) ? [] : [`no other set has the topic ${topic}`],

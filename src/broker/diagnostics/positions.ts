@@ -87,9 +87,7 @@ export function* positionsOf(sources: PositionSources, group: string): Iterable<
   }
   const consumed = consumedTopicsOf(sources, group);
   // After a failover, a new retry topic may have no offset until the next pop.
-  const retries = consumed.filter((topic) =>
-    topics.has(topic) && pop.cursors.find(topic, group, 0) !== undefined
-  )
+  const retries = consumed.filter((topic) => topics.has(topic))
     .map((topic) => pop.retries.retryTopicOf(topic, group));
   for (const topic of new Set([...consumed, ...retries])) {
     if (!isStillSubscribed(clients, group, topic)) continue;

@@ -9,12 +9,14 @@ import type { DeletedOffsets, PurgeRequest, PurgeResult } from "../../protocol/b
 import { groupOfName } from "../../protocol/broadcast.ts";
 import { isServiceReader } from "../../protocol/keep.ts";
 import { isLiteParent } from "../../protocol/lite.ts";
+import { DLQ_PREFIX, isDlqTopic } from "../../protocol/message/retry_topic.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused, ResponseError } from "../../protocol/response_error.ts";
 import { isBrokerGroup } from "../../protocol/topic_name.ts";
 import type { Request } from "../../remoting/request.ts";
 import { NO_READER } from "../retention/keep.ts";
 import { isCompacted } from "../topics/compaction.ts";
+import { OF_LETTERS } from "./dead_letters.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 import { positionOf } from "./positions.ts";
 import { amountOf, type QueueRange, rangesOf } from "./topic_storage.ts";
@@ -41,6 +43,7 @@ export async function purgeTopic(
       store.offsetByTime(topic, queueId, beforeMs, "LOWER");
     ranges.push({ queueId, from: store.minOffset(topic, queueId), end });
   }
+  if (isDlqTopic(topic)) await diagnostics.decisions.update();
   const { count, bytes } = amountOf(store, topic, ranges);
   const losses = lossesIn(diagnostics, topic, ranges);
   const config = requirePurgeable(diagnostics, topic);
@@ -89,6 +92,8 @@ async function markLog({ store, decisions }: Diagnostics, topic: string): Promis
 /** A broadcasting group loses what its slowest member does. */
 function lossesIn(diagnostics: Diagnostics, topic: string, ranges: readonly QueueRange[]) {
   const counts = new Map<string, number>();
+  const letterCount = isDlqTopic(topic) ? openLetterCount(diagnostics, topic, ranges) : 0;
+  if (letterCount > 0) counts.set(topic.slice(DLQ_PREFIX.length), letterCount);
   for (const reader of diagnostics.keep.readersOf(topic)) {
     if (reader === NO_READER) continue;
     let count = 0;
@@ -101,6 +106,16 @@ function lossesIn(diagnostics: Diagnostics, topic: string, ranges: readonly Queu
     if (count > (counts.get(group) ?? 0)) counts.set(group, count);
   }
   return Array.from(counts, ([group, count]) => ({ group, count }));
+}
+
+function openLetterCount({ decisions }: Diagnostics, topic: string, ranges: readonly QueueRange[]): number {
+  let count = 0;
+  for (const { queueId, from, end } of ranges) {
+    count += Math.max(0, end - from);
+    const settled = decisions.of({ topic, group: OF_LETTERS, queueId });
+    for (const offset of settled.keys()) if (offset >= from && offset < end) count--;
+  }
+  return count;
 }
 
 /** @throws ResponseError */

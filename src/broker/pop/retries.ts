@@ -6,6 +6,7 @@ import type { MessageRecord } from "../../protocol/message/record.ts";
 import {
   isRetryTopic,
   normalTopicOf,
+  popRetryOrigins,
   popRetryTopicV1,
   popRetryTopicV2,
   RETRY_PREFIX,
@@ -167,11 +168,11 @@ export class Retries {
   /** Whether the V1 name is also that of another existing group. */
   #isAmbiguous(topic: string, group: string): boolean {
     const { topics, groups } = this.#options;
-    const name = popRetryTopicV1(topic, group).slice(RETRY_PREFIX.length);
-    for (let at = name.indexOf("_"); at >= 0; at = name.indexOf("_", at + 1)) {
-      if (at !== group.length && groups.has(name.slice(0, at)) && topics.has(name.slice(at + 1))) return true;
-    }
-    return groups.has(name);
+    const retryTopic = popRetryTopicV1(topic, group);
+    return groups.has(retryTopic.slice(RETRY_PREFIX.length)) ||
+      popRetryOrigins(retryTopic).some((one) =>
+        one.group !== group && groups.has(one.group) && topics.has(one.topic)
+      );
   }
 
   /** Undefined if the retry topic can't be created. */

@@ -9,7 +9,13 @@ import { groupOfName } from "../../protocol/broadcast.ts";
 import { isMirrorReader, isServiceReader, KEEP_UNTIL_CONSUMED, unkeptKindOf } from "../../protocol/keep.ts";
 import { retryTopicsOf } from "../../protocol/message/copies.ts";
 import { isMqttBacklogTopic } from "../../protocol/message/private_topics.ts";
-import { dlqTopicOf, isDlqTopic } from "../../protocol/message/retry_topic.ts";
+import {
+  dlqTopicOf,
+  isDlqTopic,
+  isRetryTopic,
+  popRetryOrigins,
+  RETRY_PREFIX,
+} from "../../protocol/message/retry_topic.ts";
 import { isLightName, isSystemGroup } from "../../protocol/topic_name.ts";
 import type { KeepRules } from "../../store/types.ts";
 import type { Groups } from "../groups/groups.ts";
@@ -70,6 +76,9 @@ export class Keep implements KeepRules {
     const readers = offsets.groupsOf(topic).filter((name) =>
       isServiceReader(name) || (!isSystemGroup(name) && groups.has(groupOfName(name)))
     );
+    const owners = isRetryTopic(topic) ? this.#ownersOf(topic) : [];
+    // A group may have no offset in its retry topic before its first read, or after a failover.
+    if (!readers.some((name) => owners.includes(groupOfName(name)))) readers.push(...owners);
     return isDlqTopic(topic) || readers.every(isMirrorReader) ? [...readers, NO_READER] : readers;
   }
 
@@ -87,6 +96,13 @@ export class Keep implements KeepRules {
 
   purgedBeforeMs(topic: string): number | undefined {
     return this.#sources.topics.table.get(topic)?.purgedBeforeMs;
+  }
+
+  #ownersOf(retryTopic: string): string[] {
+    const { topics, groups } = this.#sources;
+    const popping = popRetryOrigins(retryTopic).filter(({ topic }) => topics.table.has(topic));
+    return [retryTopic.slice(RETRY_PREFIX.length), ...popping.map(({ group }) => group)]
+      .filter((group) => groups.has(group));
   }
 
   /** The topics that are kept whatever the broker's setting is. */

@@ -44,6 +44,17 @@ export function popRetryTopicV2(topic: string, group: string): string {
   return RETRY_PREFIX + group + SEPARATOR_V2 + topic;
 }
 
+/** Each group and topic whose pop retry topic would have this name. Both may contain the separator. */
+export function popRetryOrigins(retryTopic: string): { group: string; topic: string }[] {
+  const name = retryTopic.slice(RETRY_PREFIX.length);
+  const separator = name.includes(SEPARATOR_V2) ? SEPARATOR_V2 : SEPARATOR_V1;
+  const origins = [];
+  for (let at = name.indexOf(separator); at >= 0; at = name.indexOf(separator, at + 1)) {
+    origins.push({ group: name.slice(0, at), topic: name.slice(at + 1) });
+  }
+  return origins;
+}
+
 /** The original topic of a group's pop retry topic. Other topics are returned unchanged. */
 export function normalTopicOf(topic: string, group: string): string {
   for (const separator of [SEPARATOR_V2, SEPARATOR_V1]) {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { RequestCode } from "../../../../src/protocol/request_code.ts";
+import { ask } from "../../../../src/requests/ask.ts";
 import { PopApi } from "../../../../src/requests/pop_api.ts";
 import { eventually, until } from "../../../harness/until.ts";
 import { KEEPING, KeepStage, textOf } from "./keep_stage.ts";
@@ -10,6 +12,12 @@ async function nextMoment(): Promise<string> {
   const timeMs = Date.now() + 1;
   await until(() => Date.now() >= timeMs);
   return new Date(timeMs).toISOString();
+}
+
+/** Leaves the group without an offset in its retry topic. The send creates a group of that topic's name. */
+async function storePopRetry(stage: KeepStage, group: string): Promise<void> {
+  await stage.send(`%RETRY%${group}_T`, "popped");
+  await ask(stage.peer, RequestCode.DELETE_SUBSCRIPTIONGROUP, { groupName: `${group}_T` });
 }
 
 test(
@@ -89,5 +97,39 @@ test(
     await stage.freed("forgotten");
     assert.match(await stage.rmq.fails("offset", "delete", "former", "T", "--yes"), /has no offsets/);
     assert.match(await stage.rmq.fails("offset", "delete", "CID_RMQ_SYS_TRANS", "T", "--yes"), /own groups/);
+  }),
+);
+
+test(
+  "retries and dead letters count for their group, although it has no offset in their topic",
+  KeepStage.with(KEEPING, async (stage) => {
+    const lossesIn = async (topic: string) =>
+      (await stage.rmq.json("topic", "purge", topic, "--dry-run")).losses;
+    await stage.send("T", "failed");
+    await stage.commit("my_group", "T", 1);
+    const [{ physicalOffset }] = await stage.records();
+    for (const delayLevel of [1, -1]) await stage.sendBack("my_group", physicalOffset, delayLevel);
+    await eventually(async () => (await stage.texts("%RETRY%my_group")).length === 1);
+    await storePopRetry(stage, "my_group");
+    await stage.commit("inspector", "%RETRY%my_group", 1);
+    await stage.expire();
+    assert.deepEqual(await stage.texts("%RETRY%my_group"), ["failed"]);
+    for (const topic of ["%RETRY%my_group", "%RETRY%my_group_T", "%DLQ%my_group"]) {
+      assert.deepEqual(await lossesIn(topic), [{ group: "my_group", count: 1 }], topic);
+    }
+    await stage.rmq.ok("dlq", "drop", "my_group", "--all", "--yes");
+    assert.deepEqual(await lossesIn("%DLQ%my_group"), []);
+  }),
+);
+
+test(
+  "retries whose offset is lost, as in a failover, count as lag and keep their set from being called empty",
+  KeepStage.with([], async (stage) => {
+    await stage.commit("G", "T", 0);
+    await stage.send("%RETRY%G", "failed");
+    await storePopRetry(stage, "G");
+    const verdict = await stage.rmq.ok("broker", "drain", "broker-a", "--wait", "--yes");
+    assert.match(verdict, /the group G has not consumed 1 messages/);
+    assert.match(verdict, /no group has read 1 retries in %RETRY%G$/m);
   }),
 );
