@@ -178,3 +178,13 @@ test("a disk that returns nothing for a while costs no message, whenever it reco
     }
   }
 });
+
+test("damaged entries are not skipped while the log can't be read", async () => {
+  const { a, sent } = await filled({}, 10);
+  a.files.damage(FIRST_FILE, 0, Buffer.alloc(100));
+  const fault = a.files.fail({ operation: "read", code: "EIO", path: /commitlog/, times: Infinity });
+  await assert.rejects(bodiesOf(a.store, "T"));
+  fault.remove();
+  a.clock.advance(4000);
+  assert.deepEqual(await bodiesOf(a.store, "T"), sent);
+});
