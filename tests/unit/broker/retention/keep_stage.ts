@@ -82,7 +82,7 @@ export class KeepStage {
     return (await this.records(topic, member)).map(textOf);
   }
 
-  pop(api: PopApi, maxCount = 32) {
+  pop(api: PopApi, maxCount = 32, isOrderly = false) {
     return api.pop(this.peer, {
       brokerName: "broker-a",
       subscription: { expressionType: "TAG", subString: "*" },
@@ -91,7 +91,7 @@ export class KeepStage {
       invisibleMs: 3_600_000,
       waitMs: 0,
       nowMs: Date.now(),
-      isOrderly: false,
+      isOrderly,
     });
   }
 

@@ -172,3 +172,31 @@ test(
     }
   }),
 );
+
+test(
+  "a purge holds after a failover, and frees an orderly group that fails on a kept message",
+  withSet({ pairs: [...EXPIRING, ...KEEPING] }, async ({ set, members: [one, two], ...steps }) => {
+    using stage = new KeepStage(set, one.member);
+    await one.start();
+    await steps.settled(1, [1]);
+    await two.start();
+    await steps.settled(1, [1, 2]);
+    await stage.createTopics();
+    await stage.send("T", "poison");
+    await stage.expire();
+    const api = new PopApi("g", "T");
+    const [{ receipt }] = await stage.pop(api, 1, true);
+    await api.changeInvisibleTime(stage.peer, receipt, 1);
+    await stage.rmq.ok("topic", "purge", "T", "--yes");
+    await stage.send("T", "next");
+    await steps.elect(2);
+    await steps.settled(2, [1, 2]);
+    stage.member = two.member;
+    const received: string[] = [];
+    await eventually(async () =>
+      received.push(...(await stage.pop(api, 1, true)).map(({ message }) => textOf(message))) > 0
+    );
+    assert.deepEqual(received, ["next"]);
+    for (const { member } of [one, two]) await stage.freed("poison", member);
+  }),
+);
