@@ -8,13 +8,13 @@ import { StoreRefusedError } from "../types.ts";
 import type { CommitLog } from "./commit_log.ts";
 import type { LogFlusher } from "./log_flusher.ts";
 import type { Refusal } from "./refusal.ts";
-import type { ReplicaAppender } from "./replica_appender.ts";
+import { type ReplicaAppender, UnreadableQueueError } from "./replica_appender.ts";
 
 const logger = getLogger(["rmq", "store"]);
 
 /** This module's key in `Refusal`; the disk check and the queue flusher have their own. */
 const LOG_WRITES = "writes of the log";
-/** Back-off after a write failed for lack of space or descriptors. */
+/** Back-off after a write failed for a reason that can pass. */
 const RETRY_WRITE_MS = 1000;
 /** How long a failure is reported if no other write is attempted. */
 const FAILURE_COUNTS_MS = 60_000;
@@ -59,7 +59,7 @@ export class LogFailures {
     const { log, clock, dispatcher, replica, refusal, flusher } = this.#options;
     const why = (error as Error).message;
     const isFull = isSpaceError(error);
-    const isTransient = isFull || lacksDescriptors(error);
+    const isTransient = isFull || lacksDescriptors(error) || error instanceof UnreadableQueueError;
     const reason = isFull ? "DISK_FULL" : "WRITE_FAILED";
     const message = isFull
       ? `the disk of the CommitLog is full (${why}): sends resume when space is freed`

@@ -16,6 +16,7 @@ import { MAX_QUEUE_OFFSET } from "../dispatch/enqueue.ts";
 import { type FurtherEntry, furtherQueues } from "../dispatch/light_queues.ts";
 import { queueTagsCode, SCHEDULE_TOPIC } from "../dispatch/queue_tags.ts";
 import { isInQueues, propertyTextOf } from "../dispatch/record_targets.ts";
+import { isMediumError } from "../files/files.ts";
 import type { MessageIndex } from "../index/message_index.ts";
 import { innerMessageCount } from "../queues/batch_unit.ts";
 import type { QueueTable } from "../queues/queue_table.ts";
@@ -42,6 +43,11 @@ export interface ReplicaAppenderOptions {
   /** Whether light queues are enabled. */
   multiDispatch: boolean;
   index: Pick<MessageIndex, "hashOf"> | undefined;
+}
+
+/** A queue could not be opened. No write of the log has failed, so its records can be copied again. */
+export class UnreadableQueueError extends Error {
+  override name = "UnreadableQueueError";
 }
 
 /** A record that waits for `describe`. */
@@ -221,12 +227,12 @@ export class ReplicaAppender {
   /** Queues a record for dispatch; `describe` parses its properties later. */
   #enter(frame: RecordFrame, bytes: Buffer): void {
     const { physicalOffset, storeTimestampMs, sysFlag, propertiesBytes } = frame;
-    const { queues, multiDispatch, dispatcher } = this.#options;
+    const { multiDispatch, dispatcher } = this.#options;
     const topic = this.#topicOf(frame, bytes);
     const isQueued = isInQueues(frame);
     const entry: DispatchEntry = {
       topic,
-      queue: isQueued ? queues.ofRecord(topic, frame) : undefined,
+      queue: isQueued ? this.#queueOf(topic, frame) : undefined,
       queueOffset: frame.queueOffset,
       physicalOffset,
       bytes: frame.totalBytes,
@@ -285,6 +291,17 @@ export class ReplicaAppender {
     entry.keys = properties.get(Property.KEYS);
   }
 
+  #queueOf(
+    topic: string,
+    place: Pick<RecordFrame, "queueId" | "physicalOffset" | "sysFlag">,
+  ): DispatchEntry["queue"] {
+    try {
+      return this.#options.queues.ofRecord(topic, place);
+    } catch (cause) {
+      throw isMediumError(cause) ? new UnreadableQueueError((cause as Error).message, { cause }) : cause;
+    }
+  }
+
   #topicOf({ topicAt, topicBytes }: RecordFrame, bytes: Buffer): string {
     if (!isText(bytes, topicAt, topicAt + topicBytes, this.#topicBytes)) {
       this.#topicBytes = Buffer.from(bytes.subarray(topicAt, topicAt + topicBytes));
@@ -300,7 +317,7 @@ export class ReplicaAppender {
     if (targets.length === 0) return undefined;
     return targets.flatMap((target) => {
       const place = { queueId: target.queueId, physicalOffset, sysFlag };
-      const queue = this.#options.queues.ofRecord(target.topic, place);
+      const queue = this.#queueOf(target.topic, place);
       return queue === undefined ? [] : [{ queue, queueOffset: target.queueOffset }];
     });
   }

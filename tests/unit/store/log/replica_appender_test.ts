@@ -316,6 +316,31 @@ describe("appendReplicated()", () => {
     await Promise.all([store.close(), copy.close()]);
   });
 
+  test("resumes without a restart after a queue could not be read", async () => {
+    const { store, bytes } = await master();
+    const clock = new ManualClock(Date.now());
+    const files = new MemoryFiles({ nowMs: () => clock.nowMs() });
+    const reopen = () => openStore("/root/store", { files, clock });
+    const first = await reopen();
+    append(first, bytes.subarray(0, 9000), () => 1000);
+    first.writeReplicated();
+    await first.close();
+    // After a clean stop, a queue is opened at its first use.
+    const copy = await reopen();
+    const copyRest = () => append(copy, bytes, () => 4000, copy.replicatedOffset);
+    const fault = files.fail({ operation: "read", code: "EIO", path: /consumequeue/, times: Infinity });
+    assert.throws(copyRest, /EIO: read/);
+    fault.remove();
+    clock.advance(1000);
+    copyRest();
+    copy.writeReplicated();
+    assert.deepEqual(await logBytes(copy, 0, bytes.length), bytes);
+    for (const queueId of [0, 1, 2]) {
+      assert.deepEqual(await bodiesOf(copy, "topic", queueId), await bodiesOf(store, "topic", queueId));
+    }
+    await Promise.all([store.close(), copy.close()]);
+  });
+
   test("ends at a record boundary after a crash at any disk operation", async () => {
     const { store, bytes } = await master();
     const ends = new Set([0]);
