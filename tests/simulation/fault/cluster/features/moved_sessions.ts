@@ -5,7 +5,7 @@ import { sleep } from "../runtime/process.ts";
 /** The operator moves a set's MQTT sessions away as if to remove it, and then resumes it. */
 export const movedSessions: Feature = {
   name: "moved sessions",
-  chance: 0,
+  chance: 0.3,
   weight: 2,
   needs: ["mqtt"],
   act({ operator, servers }, random) {
