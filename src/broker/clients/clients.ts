@@ -26,6 +26,7 @@ import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
 import { isProxyId } from "../../requests/heartbeats.ts";
 import type { Subscription } from "../filter/subscription.ts";
+import { FixedOwners } from "./fixed_owners.ts";
 import type { GroupSubscriptions } from "./group_subscriptions.ts";
 import { NamespaceUses } from "./namespaces.ts";
 import { QueueOwners } from "./queue_owners.ts";
@@ -84,8 +85,12 @@ export interface OnlineGroup {
   readonly isGuarded: boolean;
   /** The members that take queues: of one topic, or of all. Like `members`, it can key a cache. */
   queueOwners(topic?: string): readonly GroupMember[];
-  /** Notes a pull or commit. Defined if another member with the same client id gets the topic's messages. */
-  standbyOf(connectionId: number, topic: string): Standby | undefined;
+  /** Notes a pull or commit. Defined if another member with the same client id gets the queue's messages. */
+  standbyOf(connectionId: number, topic: string, queueId: number): Standby | undefined;
+  /** Notes a pull that has to wait for a wider member. */
+  noteBlocked(connectionId: number): void;
+  /** See `fixed_owners.ts`. */
+  keepsQueues(connectionId: number): boolean;
   /** The members that stand by for another process with their client id. */
   duplicates(): readonly GroupMember[];
   /** The members that get no messages if they pull. */
@@ -490,6 +495,7 @@ class ConsumerGroup implements OnlineGroup {
   readonly #clients: Clients;
   readonly #clock: Clock;
   readonly #sharedIds: SharedIds;
+  #fixedOwners: FixedOwners<GroupMember> | undefined;
   #owners: QueueOwners<GroupMember> | undefined;
 
   constructor(data: ConsumerData, clients: Clients, clock: Clock) {
@@ -550,6 +556,7 @@ class ConsumerGroup implements OnlineGroup {
 
   /** @returns whether the members must rebalance */
   subscribe({ connection, clientId }: ClientIdentity, { subscriptionDataSet }: ConsumerData): boolean {
+    if (!this.wanted.isMixed) this.#fixedOwners = undefined;
     const hasChanged = this.wanted.put(connection.id, clientId, subscriptionDataSet);
     if (hasChanged) this.#owners = undefined;
     return hasChanged;
@@ -576,10 +583,25 @@ class ConsumerGroup implements OnlineGroup {
       : this.#owners.ofTopic(topic);
   }
 
-  standbyOf(connectionId: number, topic: string): Standby | undefined {
+  standbyOf(connectionId: number, topic: string, queueId: number): Standby | undefined {
     const member = this.table.get(connectionId);
-    const isShared = member !== undefined && this.#sharedIds.noteRead(member) && this.isGuarded;
-    return isShared ? this.#sharedIds.standbyOf(connectionId, topic) : undefined;
+    const isShared = member !== undefined && this.#sharedIds.noteRead(member, topic, queueId) &&
+      this.isGuarded;
+    return isShared ? this.#sharedIds.standbyOf(connectionId, topic, queueId) : undefined;
+  }
+
+  noteBlocked(connectionId: number): void {
+    const member = this.table.get(connectionId);
+    if (member === undefined || this.queueOwners().some(({ clientId }) => clientId === member.clientId)) {
+      return;
+    }
+    this.#fixedOwners ??= new FixedOwners(this.#clock);
+    this.#fixedOwners.noteBlocked(member);
+  }
+
+  keepsQueues(connectionId: number): boolean {
+    const member = this.table.get(connectionId);
+    return member !== undefined && this.#fixedOwners?.has(member) === true;
   }
 
   idleMembers(): ReadonlyMap<GroupMember, IdleReason> {
@@ -588,7 +610,7 @@ class ConsumerGroup implements OnlineGroup {
     for (const member of this.members) {
       const pops = this.consumeType === "CONSUME_POP" || member.connection.protocol !== undefined ||
         isProxyId(member.clientId);
-      if (!pops && !owners.has(member)) idle.set(member, "narrower");
+      if (!pops && !owners.has(member) && !this.#fixedOwners?.has(member)) idle.set(member, "narrower");
     }
     for (const member of this.duplicates()) idle.set(member, "sharedId");
     return idle;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Members of one group that have the same client id, as containers with one address and process id do. They take the
- * same queues and locks. A broker serves the pulls of one of them, and the others stand by. Brokers need not agree
- * on which.
+ * same queues and locks. Each queue is served to one of them, and the others stand by, unless they want other messages
+ * of it. Brokers need not agree on which.
  *
  * A client that has reconnected looks the same while its old connection is open, so the served one is probed.
  */
@@ -29,12 +29,21 @@ interface Member {
   readonly connection: Connection;
 }
 
+/** A member's pulls and commits in one queue, since it was last inactive there. */
+interface Reading {
+  /** The lowest has begun first. */
+  readonly rank: number;
+  activeMs: number;
+}
+
 /** A member that has pulled or committed. */
 interface Reader extends Member {
-  /** All readers with its id, in the order of preference. They share the array. */
+  /** All readers with its id, oldest first. They share the array. */
   readonly rivals: Reader[];
-  activeMs: number;
-  standby?: Standby & { readonly served: Reader };
+  /** By topic and queue id. */
+  readonly readings: Map<string, Map<number, Reading>>;
+  /** By the rival that is served instead. */
+  readonly standbys: WeakMap<Reader, Standby & { activeMs: number }>;
   /** Once is enough, however often the roles change. */
   isLogged?: true;
 }
@@ -46,6 +55,7 @@ export class SharedIds {
   /** By the connection's id. */
   readonly #readers = new Map<number, Reader>();
   readonly #byClientId = new Map<string, Reader[]>();
+  #nextRank = 0;
 
   constructor(group: string, subscriptions: GroupSubscriptions, clock: Clock) {
     this.#group = group;
@@ -54,9 +64,13 @@ export class SharedIds {
   }
 
   /** Notes a pull or a commit. @returns whether another reader has the member's id */
-  noteRead(member: Member): boolean {
+  noteRead(member: Member, topic: string, queueId: number): boolean {
     const reader = this.#readers.get(member.connection.id) ?? this.#add(member);
-    reader.activeMs = this.#clock.monotonicMs();
+    const activeMs = this.#clock.monotonicMs();
+    const queues = reader.readings.get(topic) ?? new Map<number, Reading>();
+    const reading = queues.get(queueId);
+    if (reading !== undefined && activeMs - reading.activeMs < INACTIVE_MS) reading.activeMs = activeMs;
+    else reader.readings.set(topic, queues.set(queueId, { rank: this.#nextRank++, activeMs }));
     return reader.rivals.length > 1;
   }
 
@@ -64,46 +78,69 @@ export class SharedIds {
     const reader = this.#readers.get(connectionId);
     if (reader === undefined) return;
     this.#readers.delete(connectionId);
-    reader.activeMs = -Infinity;
     reader.rivals.splice(reader.rivals.indexOf(reader), 1);
     if (reader.rivals.length === 0) this.#byClientId.delete(reader.clientId);
   }
 
-  /** Undefined if the member is served in this topic. Call it after `noteRead`. */
-  standbyOf(connectionId: number, topic: string): Standby | undefined {
+  /** Undefined if the member is served in this queue. Call it after `noteRead`. */
+  standbyOf(connectionId: number, topic: string, queueId: number): Standby | undefined {
     const reader = this.#readers.get(connectionId)!;
-    const setOf = ({ connection }: Reader) => this.#subscriptions.of(connection.id);
-    const rivals = reader.rivals.filter((one) => this.#isActive(one) && setOf(one)?.byTopic.has(topic));
-    if (!rivals.includes(reader)) return undefined;
-    const served = rivals.reduce((best, one) => setOf(one)!.isWiderThan(setOf(best)!) ? one : best);
+    const served = this.#servedFor(reader, topic, queueId);
     if (served === reader) return undefined;
-    if (reader.standby?.served !== served) void this.#probe(reader, served);
-    return reader.standby;
+    const standby = reader.standbys.get(served) ?? { isConfirmed: false, activeMs: 0 };
+    if (!reader.standbys.has(served)) void this.#probe(reader, served, standby);
+    reader.standbys.set(served, standby);
+    standby.activeMs = this.#clock.monotonicMs();
+    return standby;
   }
 
-  /** Whether the member is known to stand by for another process. */
+  /** Whether the member is known to stand by for another process. Of two that do so for each other, the later one. */
   isDuplicate(connectionId: number): boolean {
-    const standby = this.#readers.get(connectionId)?.standby;
-    return standby?.isConfirmed === true && this.#isActive(standby.served);
+    const reader = this.#readers.get(connectionId);
+    if (reader === undefined) return false;
+    const standsBy = (one: Reader, served: Reader) => {
+      const standby = one.standbys.get(served);
+      return standby?.isConfirmed === true && this.#isActive(standby);
+    };
+    const place = reader.rivals.indexOf(reader);
+    return reader.rivals.some((rival, at) =>
+      standsBy(reader, rival) && (at < place || !standsBy(rival, reader))
+    );
+  }
+
+  /** Of the queue's readers that want all that this one does: the widest, and then the first. */
+  #servedFor(reader: Reader, topic: string, queueId: number): Reader {
+    const own = this.#subscriptions.of(reader.connection.id);
+    if (!own?.byTopic.has(topic)) return reader;
+    const candidates = reader.rivals.flatMap((rival) => {
+      const set = this.#subscriptions.of(rival.connection.id);
+      const reading = rival.readings.get(topic)?.get(queueId);
+      const isReading = reading !== undefined && this.#isActive(reading);
+      return isReading && set?.coversIn(topic, own) ? [{ rival, set, rank: reading.rank }] : [];
+    });
+    let [best] = candidates.sort((one, other) => one.rank - other.rank);
+    for (const one of candidates) {
+      const wantsMore = one.set.coversIn(topic, best.set) && !best.set.coversIn(topic, one.set);
+      if (wantsMore || one.set.isWiderThan(best.set)) best = one;
+    }
+    return best?.rival ?? reader;
   }
 
   #add({ clientId, connection }: Member): Reader {
     const rivals = this.#byClientId.get(clientId) ?? [];
-    const reader = { clientId, connection, rivals, activeMs: 0 };
+    const reader: Reader = { clientId, connection, rivals, readings: new Map(), standbys: new WeakMap() };
     rivals.push(reader);
     this.#byClientId.set(clientId, rivals);
     this.#readers.set(connection.id, reader);
     return reader;
   }
 
-  #isActive({ activeMs }: Reader): boolean {
+  #isActive({ activeMs }: { activeMs: number }): boolean {
     return this.#clock.monotonicMs() - activeMs < INACTIVE_MS;
   }
 
-  async #probe(reader: Reader, served: Reader): Promise<void> {
+  async #probe(reader: Reader, served: Reader, standby: Standby): Promise<void> {
     const { clientId, connection } = reader;
-    const standby = { served, isConfirmed: false };
-    reader.standby = standby;
     const fields = consumerClientRequest.encode({ consumerGroup: this.#group, clientId });
     try {
       await served.connection.request(

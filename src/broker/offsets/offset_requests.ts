@@ -40,8 +40,8 @@ export interface ConsumerOffsetOptions {
     "commit" | "advance" | "query" | "queuesOf" | "pendingReset" | "takeReset" | "noteFollowed"
   >;
   readonly resets: Pick<OffsetResets, "isUnknownTo">;
-  /** Whether another member with the same client id consumes the topic. */
-  readonly standsBy?: (group: string, connectionId: number, topic: string) => boolean;
+  /** Whether another member with the same client id consumes the queue. */
+  readonly standsBy?: (group: string, connectionId: number, topic: string, queueId: number) => boolean;
   readonly former?: FormerOffsets;
   readonly groups: Pick<Groups, "has" | "find">;
   readonly topics: Pick<Topics, "get">;
@@ -143,7 +143,9 @@ function handleUpdate(options: ConsumerOffsetOptions, request: Request): Respons
   }
   if (queueId === undefined) throw invalid(`QueueId is null, topic is ${topic}`);
   if (commitOffset === undefined) throw invalid(`Offset is null, topic is ${topic}`);
-  if (options.standsBy?.(consumerGroup, request.connection.id, topic)) {
+  if (
+    isQueueOf(config, queueId) && options.standsBy?.(consumerGroup, request.connection.id, topic, queueId)
+  ) {
     return { ...OK, remark: "another member with this client id consumes the queue" };
   }
   if (knownVersion === undefined) {

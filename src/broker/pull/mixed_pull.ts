@@ -21,7 +21,7 @@ export class MixedPull {
   isBlocked = false;
   readonly #wanted: GroupSubscriptions;
   readonly #own: SubscriptionSet;
-  readonly #wider: readonly SubscriptionSet[];
+  #wider: readonly SubscriptionSet[];
   readonly #subscription: Subscription;
 
   /**
@@ -41,6 +41,11 @@ export class MixedPull {
     this.#own = own;
     this.#wider = wanted.sets.includes(own) ? wanted.sets.filter((set) => set.isWiderThan(own)) : [];
     this.#subscription = subscription;
+  }
+
+  /** For a member that no wider one will relieve. */
+  neverBlock(): void {
+    this.#wider = [];
   }
 
   /** The filter to read with, in place of the pull's own. */

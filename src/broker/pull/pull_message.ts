@@ -183,7 +183,7 @@ class Pull implements HeldPull {
       const { consumerGroup, topic, queueId, queueOffset, maxMsgNums } = this.#header;
       const group = this.#options.clients.consumerGroup(consumerGroup);
       this.#chooseFilter(group);
-      const standby = group?.standbyOf(this.connection.id, topic);
+      const standby = group?.standbyOf(this.connection.id, topic, queueId);
       if (standby !== undefined) return this.#answerStandby(config, standby);
       const id = this.#hasWaited ? undefined : this.connection.id;
       this.#options.former?.onUse(consumerGroup, topic, queueId, queueOffset);
@@ -285,6 +285,7 @@ class Pull implements HeldPull {
     this.#mixed = wanted?.isMixed && clients.isGuarded(consumerGroup)
       ? MixedPull.of(wanted, this.connection.id, subscription, (sysFlag & PullSysFlag.SUBSCRIPTION) !== 0)
       : undefined;
+    if (this.#mixed !== undefined && group?.keepsQueues(this.connection.id)) this.#mixed.neverBlock();
     this.#filter = this.#mixed === undefined ? filter : this.#mixed.widen(filter);
   }
 
@@ -353,6 +354,7 @@ class Pull implements HeldPull {
     const result =
       this.#mixed?.select(kept, (record) => this.#options.clients.skipped.add(consumerGroup, record)) ?? kept;
     if (this.#mixed?.isBlocked && result.nextBeginOffset <= queueOffset) {
+      this.#options.clients.consumerGroup(consumerGroup)?.noteBlocked(this.connection.id);
       return this.#answerAfterPause(config, () => queueOffset);
     }
     if (this.#options.rules.leavesOffset(result.status)) return this.#answerLacking(config, result);

@@ -271,3 +271,48 @@ deployTest("a wider process with the same client id is the one that consumes", a
   await send(broker, ["b1", "a2"]);
   assert.deepEqual([await narrow.pull(), await wide.pull(), await narrow.pull()], [[], ["b1", "a2"], []]);
 });
+
+deployTest("processes with one client id that read different queues both consume", async (broker) => {
+  const [one, other] = [
+    await Member.join(broker, "id", { T: "a" }),
+    await Member.join(broker, "id", { T: "a" }),
+  ];
+  one.offsets.set(0, 0);
+  other.offsets.set(1, 0);
+  await send(broker, ["a1"], 0);
+  await send(broker, ["a2"], 1);
+  assert.deepEqual([await one.pull(), await other.pull()], [["a1"], ["a2"]]);
+  assert.equal(await other.startOf(1), 1);
+  one.offsets.set(1, 0);
+  assert.deepEqual(await one.pull(), [], "a queue stays with its first reader");
+});
+
+deployTest("a process does not stand by for one that would skip its messages", async (broker) => {
+  const [one, other] = [await owner(broker, "id", { T: "a" }), await owner(broker, "id", { T: "b" })];
+  await send(broker, ["a1", "b2"]);
+  assert.deepEqual([await one.pull(), await other.pull()], [["a1"], ["b2"]]);
+});
+
+deployTest("a process that was paused does not take back its queues at old offsets", async (broker) => {
+  const [first, second] = [await owner(broker, "id", { T: "a" }), await owner(broker, "id", { T: "a" })];
+  await first.pull();
+  await broker.pass(40_000, 10_000);
+  await send(broker, ["a1"]);
+  assert.deepEqual([await second.pull(), await first.pull()], [["a1"], []]);
+});
+
+for (const isPaused of [false, true]) {
+  const outcome = isPaused ? "was paused skips nothing" : "keeps its queue is not held up for good";
+  deployTest(`a narrower member that ${outcome}`, async (broker) => {
+    const narrow = await owner(broker, "old", { T: "a" });
+    const wide = await Member.join(broker, "new", { T: "a||b" });
+    await narrow.pull();
+    await send(broker, ["b1", "a2"]);
+    for (let waitedMs = 0; waitedMs < 120_000; waitedMs += 20_000) {
+      if (waitedMs === 0 || !isPaused) assert.deepEqual(await narrow.pull(), []);
+      await broker.pass(20_000, 10_000);
+      for (const member of [narrow, wide]) await member.heartbeat();
+    }
+    assert.deepEqual([...await narrow.pull(), ...await narrow.pull()], isPaused ? [] : ["a2"]);
+  });
+}
