@@ -4,10 +4,12 @@
  * when a topic that no other set has gains queues (`broker/pop/growth_fence.ts`).
  */
 import { inParallel } from "../../base/loop/in_parallel.ts";
+import { compareVersions } from "../../base/version.ts";
 import { hasOrderedMessages } from "../../protocol/bodies/topic_config.ts";
+import { shownRuntimeInfo } from "../../requests/brokers.ts";
 import { consumeStats } from "../../requests/offsets.ts";
 import { groupsOfTopic } from "../../requests/topics.ts";
-import { brokersOf, type Cluster } from "../cluster.ts";
+import { type Broker, brokersOf, type Cluster } from "../cluster.ts";
 import { lagOf } from "../groups/group_facts.ts";
 import { poppingGroups } from "../groups/group_status.ts";
 import { byName } from "../names.ts";
@@ -26,7 +28,7 @@ export async function reorderedBy(cluster: Cluster, { topic, brokers }: TopicCha
   const isFenced = holders.length === 1 &&
     resized.every(({ before, after }) =>
       before !== undefined && after.writeQueueNums > before.writeQueueNums
-    );
+    ) && await hasGrowthFence(holders[0]);
   const answers = await asking.each(
     holders,
     async (broker) =>
@@ -37,4 +39,9 @@ export async function reorderedBy(cluster: Cluster, { topic, brokers }: TopicCha
       }),
   );
   return [...new Set(answers.flatMap(([, groups]) => groups.flat()))].sort(byName);
+}
+
+async function hasGrowthFence(broker: Broker): Promise<boolean> {
+  const { info } = await shownRuntimeInfo(broker);
+  return compareVersions(info.get("rmqVersion") ?? "0.0.0", "0.4.0") >= 0;
 }

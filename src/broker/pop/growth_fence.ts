@@ -6,11 +6,9 @@
  */
 import type { Clock } from "../../base/loop/clock.ts";
 import type { Growth, TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import { ROUTE_POLL_MS } from "../../protocol/client_timing.ts";
 import type { MessageStore } from "../../store/message_store.ts";
 import type { Cursors } from "./cursors/cursors.ts";
-
-/** Producers may use the old number of queues for this long. */
-const STALE_ROUTE_MS = 35_000;
 
 export interface GrowthFenceParts {
   readonly clock: Clock;
@@ -79,13 +77,13 @@ export class GrowthFence {
       Array.from({ length: growth.fromCount }, (_, id) => endOf(id));
     if (this.#isRecent(growth)) return each((queueId) => store.maxOffset(this.#topic, queueId));
     const ends = endOffsets.get(growth) ??
-      each((queueId) => store.offsetByTime(this.#topic, queueId, growth.timeMs + STALE_ROUTE_MS, "LOWER"));
+      each((queueId) => store.offsetByTime(this.#topic, queueId, growth.timeMs + ROUTE_POLL_MS, "LOWER"));
     endOffsets.set(growth, ends);
     return ends;
   }
 
   #isRecent({ timeMs }: Growth): boolean {
-    return this.#parts.clock.nowMs() <= timeMs + STALE_ROUTE_MS;
+    return this.#parts.clock.nowMs() <= timeMs + ROUTE_POLL_MS;
   }
 }
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { OWN_BUILD } from "../../../../../src/base/own_build.ts";
+import { VERSION } from "../../../../../src/base/version.ts";
 import { SimpleConsumer } from "../../../../../src/client/mod.ts";
 import { Perm } from "../../../../../src/protocol/bodies/topic_config.ts";
 import { startTestCluster, type TestCluster } from "../../../../harness/cluster.ts";
@@ -139,6 +141,13 @@ describe("rmq topic", () => {
     });
     for await (const _unacknowledged of consumer) break;
     await consumer.stop();
+    try {
+      // The broker, which runs in this process, reports a release that does not keep the order.
+      Object.assign(OWN_BUILD, { version: "0.3.0" });
+      assert.match(await rmq.fails("topic", "update", "keyed", "--queues", "3"), /backlog of popping\?/);
+    } finally {
+      Object.assign(OWN_BUILD, { version: VERSION });
+    }
     await rmq.ok("topic", "update", "keyed", "--queues", "3");
     assert.match(await rmq.fails("topic", "update", "keyed", "--write-queues", "2"), /backlog of popping\?/);
     await rmq.ok("offset", "reset", "pulling", "keyed", "--to", "earliest", "--yes");
