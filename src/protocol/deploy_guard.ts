@@ -11,6 +11,9 @@ export const RECONNECT_MS = 45_000;
 /** A field of UNREGISTER_CLIENT from a proxy: a client that it stood for has lost its connection. */
 export const MAY_RECONNECT_FIELD = "mayReconnect";
 
+/** A field of GET_CONSUMER_LIST_BY_GROUP: also list the members that get no queues. */
+export const ALL_MEMBERS_FIELD = "allMembers";
+
 /** Bounds the filters of a group that are compared with each other, and evaluated for each message. */
 export const MAX_FILTERS = 16;
 

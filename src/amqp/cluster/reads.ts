@@ -5,6 +5,7 @@ import type { ReceivedMessage } from "../../requests/received_message.ts";
 import { decodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
 import { decodeIndexes, encodeJmsCommit } from "../../protocol/bodies/jms_commit.ts";
 import { decodeGroupConfig, type GroupConfig } from "../../protocol/bodies/subscription_group.ts";
+import { ALL_MEMBERS_FIELD } from "../../protocol/deploy_guard.ts";
 import { groupRequest } from "../../protocol/headers/admin_group.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
 import {
@@ -83,7 +84,7 @@ export async function hasOtherMembers(
   group: string,
   clientId: string,
 ): Promise<boolean> {
-  const fields = consumerListRequest.encode({ consumerGroup: group });
+  const fields = { ...consumerListRequest.encode({ consumerGroup: group }), [ALL_MEMBERS_FIELD]: "true" };
   const lists = await Promise.all(
     brokers.map((broker) =>
       ask(broker, RequestCode.GET_CONSUMER_LIST_BY_GROUP, fields).then(({ body }) => decodeConsumerList(body))

@@ -4,6 +4,7 @@
  * [RMQ ConsumerManageProcessor.getConsumerListByGroup]
  */
 import { encodeConsumerList } from "../../protocol/bodies/consumer_list.ts";
+import { ALL_MEMBERS_FIELD } from "../../protocol/deploy_guard.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -26,7 +27,8 @@ export function groupMembersHandlers({ clients }: GroupMembersOptions): [number,
 /** An empty group is an error, because an empty list would make clients release all their queues. */
 function handleGetMembers(clients: GroupMembersOptions["clients"], request: Request): Response {
   const { consumerGroup } = consumerListRequest.decode(request.fields);
-  const members = clients.consumerGroup(consumerGroup)?.queueOwners() ?? [];
+  const group = clients.consumerGroup(consumerGroup);
+  const members = (request.fields?.[ALL_MEMBERS_FIELD] ? group?.members : group?.queueOwners()) ?? [];
   if (members.length === 0) {
     throw new ResponseError(
       ResponseCode.SYSTEM_ERROR,

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A group skips a message only if no current member wants it. */
 import assert from "node:assert/strict";
+import { hasOtherMembers } from "../../../../src/amqp/cluster/reads.ts";
 import { DEPLOY_GUARD, RECONNECT_MS } from "../../../../src/protocol/deploy_guard.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { brokerTest, type ConfiguredBroker } from "../../../harness/configured_broker.ts";
-import { MemoryConnection } from "../../../harness/memory_connection.ts";
+import { bodyBytes, MemoryConnection } from "../../../harness/memory_connection.ts";
 import { bodyOf, pullCommand, recordsIn } from "../../../harness/requests.ts";
 import { SEED, SeededRandom } from "../../../harness/seeded_random.ts";
 import { turns } from "../../../harness/until.ts";
@@ -316,3 +317,16 @@ for (const isPaused of [false, true]) {
     assert.deepEqual([...await narrow.pull(), ...await narrow.pull()], isPaused ? [] : ["a2"]);
   });
 }
+
+deployTest(
+  "a JMS consumer sees a narrower member, which waits for what it has prefetched",
+  async (broker) => {
+    await Member.join(broker, "jms", { T: "*" });
+    await Member.join(broker, "other", { T: "a" });
+    const request = async (asked) => {
+      const response = await broker.ask(asked);
+      return { ...asked, ...response, body: bodyBytes(response) };
+    };
+    assert.ok(await hasOtherMembers([{ address: "broker", timeoutMs: 0, peer: { request } }], "G", "jms"));
+  },
+);
