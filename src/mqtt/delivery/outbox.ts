@@ -66,6 +66,8 @@ export interface SessionDeliveries {
   lastPacketId: number;
   /** The retained messages that new subscriptions still get. */
   retained: Map<Subscription, Generator<Message | undefined>> | undefined;
+  /** For a retained message with QoS 2. */
+  noteSentRetained(subscription: Subscription, topic: string): void;
   toRow(): SessionRow;
 }
 
@@ -475,6 +477,7 @@ export class Outbox implements Receiver {
     this.#session.inFlight.set(packetId, delivery);
     counts.unacknowledged++;
     if (qos === 2) this.#saveStep(packetId, delivery);
+    if (qos === 2 && retained !== undefined) this.#session.noteSentRetained(subscriptions[0], message.topic);
     if (retained !== undefined) return;
     for (const { feed, options } of subscriptions) {
       feed.hold(offset);

@@ -160,5 +160,5 @@ function withoutHandshakes(row: SessionRow): SessionRow {
     if (one[6] !== undefined) rewound[6] = Math.min(one[6], ...unreceivedOffsetsOf(row, one[0]));
     return rewound;
   });
-  return { ...row, subscriptions, sending: undefined };
+  return { ...row, subscriptions, sending: undefined, sentRetained: undefined };
 }

@@ -32,6 +32,9 @@ export type SendingRow =
   | readonly [packetId: number, offset: number, bytes: number, topic: string, filters: readonly string[]]
   | readonly [packetId: number];
 
+/** See `SentRetained`. */
+export type SentRetainedRow = readonly [filter: string, topics: readonly string[]];
+
 export interface WillRow {
   readonly topic: string;
   readonly properties: string;
@@ -61,6 +64,7 @@ export interface SessionRow {
   readonly subscriptions: SubscriptionRow[];
   /** The filters of the subscriptions with `owesRetained`. */
   readonly owedRetained?: readonly string[] | undefined;
+  readonly sentRetained?: readonly SentRetainedRow[] | undefined;
   /** The QoS 2 messages that are stored but not released. */
   readonly received?: [packetId: number, checksum: number][] | undefined;
   readonly sending?: SendingRow[] | undefined;

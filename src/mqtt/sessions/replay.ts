@@ -7,6 +7,7 @@ import type { Broker } from "../broker_view.ts";
 import type { RetainedRow } from "../messages/retained.ts";
 import type { Change, PeerRow, SendingRow, SessionRow, SubscriptionRow } from "./changes.ts";
 import { Packs } from "./packs.ts";
+import { SentRetained } from "./sent_retained.ts";
 
 interface LoggedChange {
   readonly change: Change;
@@ -152,10 +153,12 @@ export class Replay {
     const received = new Map(row.received);
     const sending = new Map(row.sending?.map((one) => [one[0], one]));
     const owedRetained = new Set(row.owedRetained);
+    const sentRetained = new SentRetained(row.sentRetained);
     const unverified = new Map<number, { checksum: number; endOffset: number }>();
     for (const { change, endOffset } of changes) {
       if (change[0] === "subscribe") {
         subscriptions.set(change[2][0], change[2]);
+        sentRetained.delete(change[2][0]);
         if (change[3]) owedRetained.add(change[2][0]);
         else owedRetained.delete(change[2][0]);
       } else if (change[0] === "unsubscribe") subscriptions.delete(change[2]);
@@ -163,6 +166,8 @@ export class Replay {
       else if (change[0] === "sending") {
         sending.set(change[2][0], change[2]);
         markSent(subscriptions, change[2]);
+        const [, offset, , topic = "", [filter] = []] = change[2];
+        if (offset === -1 && owedRetained.has(filter)) sentRetained.add(filter, topic);
       } else if (change[0] === "received") unverified.set(change[2], { checksum: change[3], endOffset });
       else if (change[0] === "released") { for (const ids of [received, unverified]) ids.delete(change[2]); }
       else if (change[0] === "position" && subscriptions.has(change[2])) {
@@ -176,6 +181,7 @@ export class Replay {
       ...row,
       subscriptions: [...subscriptions.values()],
       owedRetained: owedRetained.size > 0 ? [...owedRetained] : undefined,
+      sentRetained: sentRetained.toRows(),
       received: received.size > 0 ? [...received] : undefined,
       sending: sending.size > 0 ? [...sending.values()] : undefined,
     };

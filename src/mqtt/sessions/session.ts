@@ -15,6 +15,7 @@ import type { Message } from "../messages/message.ts";
 import type { HostAddress } from "../../remoting/connection.ts";
 import type { MqttError } from "../wire/reasons.ts";
 import type { Change, MembershipRow, SessionRow, SubscriptionRow, WillRow } from "./changes.ts";
+import { SentRetained } from "./sent_retained.ts";
 import type { WildcardPatterns } from "./wildcard_patterns.ts";
 
 /** The connection of a session. */
@@ -66,6 +67,7 @@ export class Session implements Subscriber, SessionDeliveries {
   inFlight: Map<number, Delivery> | undefined = undefined;
   lastPacketId = 0;
   retained: Map<Subscription, Generator<Message | undefined>> | undefined = undefined;
+  sentRetained: SentRetained | undefined = undefined;
   client: Client | undefined = undefined;
   outbox: Outbox | undefined = undefined;
 
@@ -92,6 +94,13 @@ export class Session implements Subscriber, SessionDeliveries {
     this.retained ??= new Map();
     this.retained.set(subscription, messages);
     subscription.owesRetained = subscription.keptAs !== undefined;
+    this.sentRetained?.delete(subscription.text);
+  }
+
+  noteSentRetained({ text, owesRetained }: Subscription, topic: string): void {
+    if (!owesRetained) return;
+    this.sentRetained ??= new SentRetained();
+    this.sentRetained.add(text, topic);
   }
 
   /** Whether retained messages of a subscription are unsent or in flight. */
@@ -103,7 +112,9 @@ export class Session implements Subscriber, SessionDeliveries {
 
   /** The change that saves a subscription. */
   changeOf(subscription: Subscription): Change {
-    if (subscription.share?.inherited.size) return ["session", this.toRow()];
+    if (subscription.share?.inherited.size || this.sentRetained?.has(subscription.text)) {
+      return ["session", this.toRow()];
+    }
     return ["subscribe", this.clientId, subscriptionRow(subscription), subscription.owesRetained];
   }
 
@@ -135,6 +146,7 @@ export class Session implements Subscriber, SessionDeliveries {
       startedMs: this.startedMs,
       subscriptions: isKept ? Array.from(this.subscriptions.values(), subscriptionRow) : [],
       owedRetained: owing.length > 0 ? owing.map(({ text }) => text) : undefined,
+      sentRetained: this.sentRetained?.toRows(),
       received: isKept && received !== undefined ? [...received] : undefined,
       sending: isKept && this.inFlight !== undefined ? sendingRows(this.inFlight) : undefined,
       memberships: isKept && this.memberships !== undefined

@@ -22,7 +22,6 @@ import {
   subscriptionOptions,
 } from "../delivery/subscription.ts";
 import { mayLag } from "../delivery/unread.ts";
-import type { Message } from "../messages/message.ts";
 import type { Retained } from "../messages/retained.ts";
 import { quotaError } from "../rights.ts";
 import type { Connect } from "../wire/connect.ts";
@@ -32,6 +31,7 @@ import type { Journal } from "./journal.ts";
 import { LargeWills } from "./large_wills.ts";
 import { requireSessionMemory } from "./session_memory.ts";
 import { optionsOfRow, Session, subscriptionBytesOf } from "./session.ts";
+import { withoutTopics } from "./sent_retained.ts";
 import type { WillTiming } from "./wills.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -374,6 +374,7 @@ export class Sessions {
   #removeSubscription(session: Session, subscription: Subscription): void {
     const { text } = subscription;
     session.subscriptions.delete(text);
+    session.sentRetained?.delete(text);
     session.subscriptionBytes -= subscriptionBytesOf(text);
     session.outbox?.remove(subscription);
     subscription.close();
@@ -467,10 +468,13 @@ export class Sessions {
       membership.firstMaster = firstMaster;
       session.attach(membership, false);
     }
+    const sentRetained = new Map(row.sentRetained);
     for (const text of row.owedRetained ?? []) {
       const subscription = session.subscriptions.get(text);
       if (subscription === undefined || session.retained?.has(subscription)) continue;
-      session.oweRetained(subscription, repeatable(this.#context.retained.messagesOf(text), subscription));
+      const sent = new Set(sentRetained.get(text));
+      session.oweRetained(subscription, withoutTopics(this.#context.retained.messagesOf(text), sent));
+      for (const topic of sent) session.noteSentRetained(subscription, topic);
     }
     for (const one of row.sending ?? []) {
       session.inFlight ??= new Map();
@@ -599,16 +603,9 @@ export class Sessions {
     const session = this.table.get(reader.clientId)!;
     if (session.hasRetainedFor(reader)) return undefined;
     reader.owesRetained = false;
+    session.sentRetained?.delete(reader.text);
     return session.changeOf(reader);
   }
-}
-
-/** Leaves out the messages with QoS 2, which the client may have had. */
-function* repeatable(
-  messages: Iterable<Message | undefined>,
-  { options }: Subscription,
-): Generator<Message | undefined> {
-  for (const message of messages) yield options.qos === 2 && message?.qos === 2 ? undefined : message;
 }
 
 /** The time of its next will or expiry; Infinity while it is connected. */

@@ -41,3 +41,28 @@ mqttTest("a restart sends no retained message with QoS 2 twice", [], async (worl
   const { payloads: [first] } = await interruptedDevice(world, 2);
   assert.deepEqual((await payloadsAfterRestart(world, "kill")).filter((one) => one === first), [first]);
 });
+
+for (const how of ["stop", "kill"] as const) {
+  mqttTest(`each retained message with QoS 2 arrives once, with a ${how} after each`, [], async (world) => {
+    const names = ["a", "b", "c", "d"];
+    const publisher = await world.connect("p");
+    for (const name of names) await publisher.publishOnce(`t/${name}`, name, { retain: true });
+    const properties = { ...KEPT.properties, receiveMaximum: 1 };
+    const completed: string[] = [];
+    for (const isFirst of [true, false]) {
+      const device = await world.connect("device", { ...KEPT, properties, acknowledges: false });
+      if (isFirst) await device.subscribe("t/#", { qos: 2 });
+      await device.received(1);
+      const [{ messageId }] = device.messages;
+      completed.push(device.payloads[0]);
+      device.send({ cmd: "pubrec", messageId });
+      device.send({ cmd: "pubcomp", messageId });
+      await device.received(2);
+      await world.restart(how);
+    }
+    const device = await world.connect("device", KEPT);
+    await device.received(2);
+    await device.ping();
+    assert.deepEqual([...completed, ...device.payloads].sort(), names);
+  });
+}
