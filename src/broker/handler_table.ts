@@ -41,6 +41,7 @@ import { type BrokerParts, runtimeInfoOf } from "./parts.ts";
 import { popConsumptionHandlers } from "./pop/requests.ts";
 import { coldReadHandlers } from "./pull/cold_read_requests.ts";
 import { fastPulls } from "./pull/fast_pull.ts";
+import { withoutForbiddenLetters } from "./forbidden_letters.ts";
 import { screenedPullHandlers } from "./forbidden_retries.ts";
 import { PullStarts } from "./pull/pull_starts.ts";
 import { queryMessageHandlers } from "./pull/query_message.ts";
@@ -97,6 +98,7 @@ export function brokerDispatch(
 }
 
 function messageHandlers(parts: BrokerParts, operations: Operations): [number, Handler][] {
+  const { pull, pop } = withoutForbiddenLetters(parts.diagnostics, operations);
   const { store, clients, settings } = parts;
   const { queryMaxCount, indexQueryMaxCount } = settings();
   return [
@@ -115,9 +117,9 @@ function messageHandlers(parts: BrokerParts, operations: Operations): [number, H
       connectionOf: (id) => clients.connectionOf(id),
       count: ({ user, body }, topic) => countUndelayed(parts.quotas, user, topic, body?.length ?? 0),
     }),
-    ...screenedPullHandlers(parts.diagnostics, operations.pull),
+    ...screenedPullHandlers(parts.diagnostics, pull),
     ...coldReadHandlers(parts.coldReads),
-    ...popConsumptionHandlers(parts, operations),
+    ...popConsumptionHandlers(parts, { ...operations, pop }),
     ...liteHandlers(parts.lite, operations),
     ...jmsHandlers(parts),
     ...autoCreateHandlers(parts),

@@ -112,7 +112,13 @@ export class ConsumerLink extends Link implements Consumer, DeliveringLink {
     const { topic, properties } = held.message;
     const needs = onMessage({ topic, properties: encodeProperties(properties) }, ["Sub"], MAY_CONSUME);
     if (connection.hasRights(needs)) return true;
-    this.#awaited = connection.authorize(...needs).catch((error) => this.fail(error)).then(() => {
+    const onRefused = (error: unknown) => {
+      const isForbidden = error instanceof AmqpError && error.condition === Condition.UNAUTHORIZED;
+      // The letter waits for another consumer, if the feed can have one.
+      if (isForbidden && !held.feed.isExclusive) this.bar(held);
+      else this.fail(error);
+    };
+    this.#awaited = connection.authorize(...needs).catch(onRefused).then(() => {
       this.#awaited = undefined;
       this.session.track(held.feed.settle(held, "released"));
     });

@@ -5,6 +5,7 @@ import { getLogger } from "@logtape/logtape";
 import { MAY_CONSUME, onRecords } from "../../access/copies.ts";
 import type { Call } from "../../broker/call.ts";
 import type { PopResult } from "../../broker/operations.ts";
+import { readablePart } from "../../broker/pop/readable_part.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { isBeyondLimit, limitsDeliveries, maxAttemptsOf } from "../../protocol/attempts.ts";
 import { ALL_QUEUES, PopInitMode } from "../../protocol/headers/pop.ts";
@@ -209,11 +210,12 @@ class Receive implements Call<PopResult> {
     this.#queues = queues;
   }
 
-  answer(result: PopResult): void {
-    if (result.code !== ResponseCode.SUCCESS) {
-      return this.#respond(result.code === ResponseCode.POLLING_FULL ? POLLING_FULL : NO_MESSAGE, []);
+  answer(popped: PopResult): void {
+    if (popped.code !== ResponseCode.SUCCESS) {
+      return this.#respond(popped.code === ResponseCode.POLLING_FULL ? POLLING_FULL : NO_MESSAGE, []);
     }
     try {
+      const result = this.#withoutForbiddenLetters(popped);
       const { topic, isLite } = this.#query;
       const messages = (isLite ? liteMessages : poppedMessages)(topic, this.#queues.brokerName, result);
       const later = () => this.#deliverLarge(result, messages).catch((error) => this.fail(error));
@@ -221,6 +223,30 @@ class Receive implements Call<PopResult> {
     } catch (error) {
       this.fail(error);
     }
+  }
+
+  /** @throws the refusal if all are forbidden and later ones wait, which their release would hold up */
+  #withoutForbiddenLetters(result: PopResult): PopResult {
+    const { broker } = this.#context;
+    const { call, topic } = this.#query;
+    if (!broker.access.isEnabled || !isDlqTopic(topic) || result.orderCountInfo) return result;
+    let refusal: unknown;
+    const readable = readablePart(result, (record) => {
+      try {
+        reauthorize(
+          broker,
+          call,
+          ReceiveMessageRequestSchema,
+          () => onRecords([record], ["Sub"], MAY_CONSUME),
+        );
+        return true;
+      } catch (error) {
+        refusal = error;
+        return false;
+      }
+    });
+    if (readable === undefined && result.restNum > 0) throw refusal;
+    return readable ?? result;
   }
 
   async #deliverLarge(result: PopResult, messages: readonly DeliveredMessage[]): Promise<void> {

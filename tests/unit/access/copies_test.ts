@@ -135,6 +135,24 @@ test("a retry that its consumer may not read becomes a dead letter, and holds up
     assert.deepEqual(await read("root", "%DLQ%g", "0", "9"), [0, "2", "b", "b"]);
   }));
 
+test("a forbidden dead letter holds up no other, and stays for those who may read it", () =>
+  withBroker([...CLOSED, "timerWheelEnable=true"], async (broker) => {
+    await broker.addUser("eve", ...ALL_BUT_B);
+    for (const topic of ["b", "a", "b", "a"]) await store(broker, "%DLQ%g", { RETRY_TOPIC: topic });
+    const read = async (user: string, { code, fields }: OutgoingRequest, maxMsgNums = "9") => {
+      const answer = await broker.ask(signed(user, { code, fields: { ...fields, maxMsgNums } }));
+      const offsets = decodeRecords([bodyBytes(answer)]).map(({ queueOffset }) => queueOffset);
+      return [answer.code, answer.fields?.nextBeginOffset ?? answer.fields?.msgOffsetInfo, offsets];
+    };
+    for (const code of [RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE]) {
+      const request = { ...pull("g", "%DLQ%g"), code };
+      assert.deepEqual(await read("eve", request, "1"), [20, "1", []]);
+      assert.deepEqual(await read("eve", request), [0, "4", [1, 3]]);
+      assert.deepEqual(await read("root", request), [0, "4", [0, 1, 2, 3]]);
+    }
+    assert.deepEqual(await read("eve", pop("reader", "%DLQ%g")), [0, "0 0 1,3", [1, 3]]);
+  }));
+
 test("a consumer needs no further right for its own retries", () =>
   withBroker([...CLOSED, "timerWheelEnable=true"], async (broker) => {
     await store(broker, "service");

@@ -102,5 +102,12 @@ for (const way of ["directly", "through a proxy"]) {
     }
     const root = sign(connect(), ROOT.accessKey, ROOT.secretKey);
     await eventually(async () => (await root.receive("%DLQ%g", "reader")).length === 1);
+
+    const readable = send("%DLQ%g", { i: "RETRY_TOPIC\x01u\x02" });
+    await ask(admin, readable.code, readable.fields!, readable.body!);
+    assert.equal((await eve.receive("%DLQ%g", "batches")).length, 1);
+    const single = { ...receiveRequest("%DLQ%g", "singles"), batchSize: 1 };
+    assert.equal(await eve.code("receiveMessage", single), "UNAUTHORIZED");
+    assert.equal(await eve.code("receiveMessage", single), "OK");
   });
 }

@@ -122,8 +122,12 @@ amqpTest("a dead letter needs the right on its own topic", PAIRS, async ({ admin
   await createUser(admin, APP);
   await putRules(admin, { username: "app", rules: [allow("*", "Sub"), deny("Topic:secret", "All")] });
   await createTopic(admin, "%DLQ%g");
-  for (const topic of ["a", "b", "secret"]) {
-    const { code, fields, body } = send("%DLQ%g", { i: `RETRY_TOPIC\x01${topic}\x02` });
+  for (const topic of ["a", "secret", "b"]) {
+    const { code, fields, body } = send(
+      "%DLQ%g",
+      { i: `RETRY_TOPIC\x01${topic}\x02` },
+      new TextEncoder().encode(topic),
+    );
     await ask(admin, code, fields!, body);
   }
   // A browser's drain must outlast the check.
@@ -134,8 +138,10 @@ amqpTest("a dead letter needs the right on its own topic", PAIRS, async ({ admin
   browser.link.add_credit(1);
   await browser.bodies(1);
   const { got, link } = await connect(APP).receive("%DLQ%g");
-  await until(() => link.error !== undefined);
-  assert.match(link.error.description, /Topic:secret/);
+  await until(() => got.length === 2 || link.error !== undefined);
+  assert.equal(link.error?.description, undefined);
+  const root = await connect({ username: ROOT.accessKey, password: ROOT.secretKey }).receive("%DLQ%g");
+  assert.deepEqual(await root.bodies(1), ["secret"]);
   assert.equal(got.length, 2);
 });
 
