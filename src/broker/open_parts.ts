@@ -6,6 +6,7 @@ import { type Network, ProtectedNetwork } from "./replication/log_shipping/mod.t
 import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { Catalog } from "./catalog/catalog.ts";
+import { sharePopStarts } from "./catalog/pop_starts.ts";
 import { noteStartSinceRestore, SetReplica } from "./catalog/set_replica.ts";
 import { openClients } from "./clients/open.ts";
 import { Leftovers } from "./copies/leftovers.ts";
@@ -164,7 +165,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     nameServers,
     route,
     absentSets: registering.absentSets,
-    setsOf: (topic) => catalogCopy?.tables.topicRow(topic)?.sets.map(({ set }) => set),
+    setsOf: (topic) => catalogCopy?.tables.topicRow(topic)?.sets,
   }, targets.pop);
   const lite = new LiteTopics({
     clock,
@@ -232,6 +233,12 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const catalog = catalogCopy &&
     new Catalog(context, catalogCopy, { ...access, ...registering, confirmTables });
   onStop(() => catalog?.stop());
+  if (catalog !== undefined && !context.isSlave) {
+    const intervalMs = settings().cleanIntervalMs;
+    onStop(
+      sharePopStarts({ clock, intervalMs, topics, offsets, cursors: pop.cursors, shared: catalog.shared }),
+    );
+  }
 
   // Reads, sends, and what operators ask about them.
   const { hold, rules, coldReads } = openPull(

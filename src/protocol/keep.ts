@@ -20,8 +20,16 @@ const TRANSIENT_TOPICS: readonly string[] = [
   "DefaultHeartBeatSyncerTopic",
 ];
 
+export function isTransientTopic(topic: string): boolean {
+  return TRANSIENT_TOPICS.includes(topic);
+}
+
 export function mirrorReaderOf(target: string): string {
   return MIRROR_PREFIX + target.replace(/[^\w-]/g, "_").slice(0, 64);
+}
+
+export function mirrorTargetOf(reader: string): string {
+  return reader.slice(MIRROR_PREFIX.length);
 }
 
 export function isMirrorReader(name: string): boolean {
@@ -41,5 +49,5 @@ export function unkeptKindOf(
   if (attributes?.get("message.type") === "LITE") {
     return "parents of lite topics, which are read from the log";
   }
-  return isInternalTopic(topic) || TRANSIENT_TOPICS.includes(topic) ? "the broker's own topics" : undefined;
+  return isInternalTopic(topic) || isTransientTopic(topic) ? "the broker's own topics" : undefined;
 }

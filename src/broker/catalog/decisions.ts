@@ -124,7 +124,10 @@ export async function prepare(
       return deciding(() => decision.groups.forEach((put) => putGroup(draft, set, put)));
     case "dropGroups": {
       const keepers = decision.onAllSets ? [] : await sets.all();
-      return deciding(() => decision.groups.forEach((group) => dropGroup(draft, set, group, keepers)));
+      return deciding(() => {
+        for (const group of decision.groups) dropGroup(draft, set, group, keepers);
+        if (decision.onAllSets) dropPopStarts(draft, tree, new Set(decision.groups));
+      });
     }
     case "dropSet": {
       const keepers = (await sets.all()).filter((one) => one !== set);
@@ -252,6 +255,19 @@ function dropGroup(draft: Draft, set: string, group: string, keepers: readonly s
     groupKey(group),
     keepers.every((one) => leftSets.includes(one)) ? undefined : { ...row, leftSets },
   );
+}
+
+/** A set that is down can't withdraw its own, and a new group of the same name would inherit them. */
+function dropPopStarts(draft: Draft, tree: RowTree, groups: ReadonlySet<string>): void {
+  for (const { key, text } of tree.values()) {
+    if (!parseKey(key).isTopic || !text.includes('"popStarts"')) continue;
+    const row = parseRow<TopicRow>(text)!;
+    const sets = row.sets.map((one) => ({
+      ...one,
+      popStarts: one.popStarts?.filter(([group]) => !groups.has(group)),
+    }));
+    draft.set(key, { ...row, sets });
+  }
 }
 
 export function namesSet(tree: RowTree, set: string): boolean {

@@ -10,7 +10,11 @@ export type Pairs = readonly (readonly [name: string, value: string])[];
 export interface SetQueues
   extends Omit<TopicConfig, "topicName" | "attributes" | "catalogId" | "closedPerm"> {
   readonly set: string;
+  /** Since 0.4.0. Lets other sets start these groups while this one is down. */
+  readonly popStarts?: readonly PopStart[] | undefined;
 }
+
+export type PopStart = readonly [group: string, startMs: number];
 
 export interface TopicRow {
   /** Random, so that a set can tell a recreated topic from the one whose messages it has. */

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** A master's side of the changes of topics and groups: the part that all sets share goes to the home first. */
+import { isDeepStrictEqual } from "node:util";
 import { signedRequestOf } from "../../catalog/questions.ts";
 import type { RowChanges } from "../../catalog/rows.ts";
 import { ON_ALL_SETS_FIELD } from "../../protocol/bodies/catalog.ts";
@@ -12,7 +13,7 @@ import type { SharedGroups } from "../groups/admin_group.ts";
 import type { SharedTopics } from "../topics/admin_topic.ts";
 import { closedError } from "../topics/topics.ts";
 import type { Decision, DefinitionChange, Origin, TopicPut } from "./decisions.ts";
-import { effectiveChanges, groupKey, maySpread, queuesOf, topicKey } from "./definitions.ts";
+import { effectiveChanges, groupKey, maySpread, type PopStart, queuesOf, topicKey } from "./definitions.ts";
 import type { SetTables } from "./set_tables.ts";
 
 const ENLISTED_PER_REQUEST = 1000;
@@ -148,6 +149,19 @@ export class SharedDefinitions implements SharedTopics, SharedGroups {
     while (groups.length > 0) {
       await this.#askAs("checked", { action: "putGroups", groups: groups.splice(0, ENLISTED_PER_REQUEST) });
     }
+  }
+
+  /** Updates `SetQueues.popStarts` of a topic that other sets have too. A home of 0.3.0 stores them unawares. */
+  async putPopStarts(topic: string, popStarts: readonly PopStart[]): Promise<void> {
+    const config = this.#tables.topics.get(topic);
+    if (config?.catalogId === undefined || config.closedPerm !== undefined || !this.decidesTopic(topic)) {
+      return;
+    }
+    const sets = this.#tables.topicRow(topic)?.sets ?? [];
+    const own = sets.find(({ set }) => set === this.#tables.set);
+    if (own === undefined || sets.length === 1 || isDeepStrictEqual(own.popStarts ?? [], popStarts)) return;
+    const put = { ...this.#putOf(config, new Map()), queues: { ...own, popStarts } };
+    await this.#ask(undefined, { action: "putTopics", topics: [put] });
   }
 
   #decidesGroup(group: string): boolean {

@@ -3,7 +3,8 @@
  * Decides where a group starts that asks for the newest messages. Its first pop of a topic fixes a time, which
  * the journal keeps: that of the pop, or an earlier one from the group's settings. Every queue starts at that time,
  * also one that is added later. A broker without the time first asks the topic's other masters, and adopts the
- * earliest. If one can't tell, the group may have started there long ago, and so gets all messages here.
+ * earliest. If one can't tell, the group may be running there. Its consumers would have come here before, unless
+ * this set has only just returned or got the topic; only then does the group get what has arrived since.
  */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
@@ -23,6 +24,8 @@ const MARGIN_MS = 5000;
 /** How long a new group waits for a name server or master that does not respond. */
 const MAX_WAIT_MS = 30_000;
 const ASK_AGAIN_MS = 1000;
+/** Running consumers find a set within this time, by their next route and assignment. */
+const DISCOVERY_MS = 300_000;
 /** The start time of a group whose offsets are older than any record of its start. */
 const LONG_AGO = 0;
 
@@ -73,9 +76,11 @@ export class GroupStarts {
   readonly #options: GroupStartsOptions;
   /** The inquiries, by `topic@group`. */
   readonly #inquiries = new Map<string, Inquiry>();
+  readonly #openedMs: number;
 
   constructor(options: GroupStartsOptions) {
     this.#options = options;
+    this.#openedMs = options.clock.nowMs();
   }
 
   /** Undefined if the group has not started in the topic. */
@@ -153,7 +158,7 @@ export class GroupStarts {
     const isUnknown = !inquiry.isStated && (failure !== undefined || unsure.length > 0);
     if (isUnknown) {
       const cause = failure ?? `no start time from ${unsure.join(", ")}`;
-      logger.warn("{group} starts at the first message of {topic}, as it may not be new: {cause}", {
+      logger.warn("{group} starts in {topic} without knowing what all other brokers know of it: {cause}", {
         group,
         topic,
         cause,
@@ -171,11 +176,24 @@ export class GroupStarts {
   #decide({ config, group, timeMs, earliestMs, offsets }: Inquiry, isUnknown = false): void {
     const { topicName: topic } = config;
     this.#options.cursors.setStart(topic, group, earliestMs);
+    const sinceMs = isUnknown ? Math.min(earliestMs, this.#undiscoveredSinceMs(config, timeMs)) : earliestMs;
     this.#openQueues(config, group, (queueId) => {
-      if (isUnknown) return this.#options.log.minOffset(topic, queueId);
-      if (earliestMs === timeMs) return offsets[queueId];
-      return Math.min(offsets[queueId], this.#offsetAt(topic, queueId, earliestMs));
+      if (sinceMs === timeMs) return offsets[queueId];
+      return Math.min(offsets[queueId], this.#offsetAt(topic, queueId, sinceMs));
     });
+  }
+
+  /** Since when running consumers may have been unaware of the messages here; `timeMs` if they can't have been. */
+  #undiscoveredSinceMs({ topicName: topic, readQueueNums }: TopicConfig, timeMs: number): number {
+    const { log } = this.#options;
+    const recentMs = timeMs - DISCOVERY_MS;
+    const isNewTopic = Array.from(
+      { length: readQueueNums },
+      (_, queueId) => firstSince(log, topic, queueId, recentMs),
+    )
+      .every((offset) => offset <= 0);
+    if (isNewTopic) return recentMs;
+    return this.#openedMs > recentMs ? this.#openedMs : timeMs;
   }
 
   #decidedTimeOf(topic: string, group: string): number | undefined {

@@ -23,7 +23,12 @@ export interface OtherMastersOptions {
   /** The sets that are down, and so in no route. */
   readonly absentSets: () => Promise<readonly string[]>;
   /** The sets that have a topic, if a catalog knows them. */
-  readonly setsOf: (topic: string) => readonly string[] | undefined;
+  readonly setsOf: (topic: string) => readonly ListedSet[] | undefined;
+}
+
+interface ListedSet {
+  readonly set: string;
+  readonly popStarts?: readonly (readonly [group: string, startMs: number])[] | undefined;
 }
 
 export async function askOtherStarts(
@@ -45,7 +50,15 @@ export async function askOtherStarts(
     askEach(options, topic, ask, (name) => unsure.push(name)),
     absentSetsOf(options, topic).catch(() => ["the name servers"]),
   ]);
-  return { timesMs, failure, unsure: [...unsure, ...absent] };
+  unsure.push(...absent);
+  // The catalog lags behind the sets, so it counts only in place of an answer.
+  if (failure !== undefined || unsure.length > 0) timesMs.push(...listedStarts(options, topic, group));
+  return { timesMs, failure, unsure };
+}
+
+function listedStarts({ setsOf, brokerName }: OtherMastersOptions, topic: string, group: string): number[] {
+  const others = setsOf(topic)?.filter(({ set }) => set !== brokerName) ?? [];
+  return others.flatMap(({ popStarts }) => new Map(popStarts).get(group) ?? []);
 }
 
 async function absentSetsOf(
@@ -53,7 +66,7 @@ async function absentSetsOf(
   topic: string,
 ): Promise<string[]> {
   return (await absentSets()).filter((name) =>
-    name !== brokerName && (setsOf(topic)?.includes(name) ?? true)
+    name !== brokerName && (setsOf(topic)?.some(({ set }) => set === name) ?? true)
   );
 }
 

@@ -96,14 +96,35 @@ test("a pop without a poll time is served after a slow answer", async () => {
   await parts.close();
 });
 
-test("if a set that may know the group is down, the group starts at the first message at once", async () => {
+test("if a set that may know the group is down, a set that has just got the topic skips nothing", async () => {
   await using parts = await broker();
+  parts.parts.clock.advance(600 * SECOND);
   await sendTo(parts, 0, ["a", "b"]);
   parts.otherStarts = async () => ({ timesMs: [], unsure: ["broker-b"] });
   assert.deepEqual(bodiesOf(await parts.popNow(NEWEST)), ["a", "b"]);
 });
 
-test("if a master never responds, the group starts at the first message", async () => {
+test("a new group gets no old backlog because another set is down or refuses", async () => {
+  await using parts = await broker();
+  await sendTo(parts, 0, ["old"]);
+  parts.parts.clock.advance(600 * SECOND);
+  await sendTo(parts, 0, ["recent", "last"]);
+  parts.otherStarts = async () => ({ timesMs: [], unsure: ["broker-b"] });
+  assert.deepEqual(bodiesOf(await parts.popNow(NEWEST)), ["last"]);
+});
+
+test("if a set that may know the group is down, a set that has just returned gives all since then", async () => {
+  const before = await broker();
+  await sendTo(before, 0, ["old"]);
+  const clock = new ManualClock(before.parts.clock.nowMs() + 600 * SECOND);
+  await using parts = await PopParts.open({ files: before.parts.files.kill(), clock, pairs: AGED });
+  await sendTo(parts, 0, ["a", "b"]);
+  clock.advance(30 * SECOND);
+  parts.otherStarts = async () => ({ timesMs: [], unsure: ["broker-b"] });
+  assert.deepEqual(bodiesOf(await parts.popNow(NEWEST)), ["a", "b"]);
+});
+
+test("if a master never responds, a new set skips nothing", async () => {
   const parts = await broker();
   await sendTo(parts, 0, ["a", "b"]);
   parts.otherStarts = () => Promise.resolve({ timesMs: [], failure: new Error("no response") });
@@ -158,7 +179,7 @@ test("a master that does not respond is asked each second for 30 seconds, and th
       await turns(1);
     }
   });
-  assert.deepEqual(lines, ["G starts at the first message of T, as it may not be new: no response"]);
+  assert.deepEqual(lines, ["G starts in T without knowing what all other brokers know of it: no response"]);
 });
 
 test("pops share one question, and a pause abandons it and its repetition", async () => {

@@ -51,6 +51,7 @@ async function opened(nameServers: string[]) {
       deletedTopics: { ends: new Map() },
       route,
       absentSets: async () => [],
+      setsOf: () => undefined,
       nameServers: () => nameServers,
     } as never,
     { store: parts.store, durability: parts.durability } as never,

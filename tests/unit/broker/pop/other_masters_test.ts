@@ -70,7 +70,7 @@ test("a set may know the group if it is down, or has an offset without a time", 
   const { options } = masters({ a: { offset: "5" }, d: { offset: "-1", popOffset: "-1" } });
   const withAbsent = { ...options, absentSets: async () => ["e", "f"] };
   assert.deepEqual((await askOtherStarts(withAbsent, "U", "G")).unsure, ["a", "e", "f"]);
-  const withCatalog = { ...withAbsent, setsOf: () => ["a", "d", "f"] };
+  const withCatalog = { ...withAbsent, setsOf: () => ["a", "d", "f"].map((set) => ({ set })) };
   assert.deepEqual((await askOtherStarts(withCatalog, "U", "G")).unsure, ["a", "f"]);
 });
 
