@@ -75,7 +75,12 @@ export interface BrokerContext {
   readonly remotingPorts: { readonly connections?: Iterable<SocketConnection> }[];
   readonly grpc: GrpcReport;
   /** Asks and answers the MQTT servers of other masters. `answer` is also set if this master has no MQTT port. */
-  readonly mqttMaster: { readonly client: DelegatingClient; answer?: Handler };
+  readonly mqttMaster: {
+    readonly client: DelegatingClient;
+    answer?: Handler;
+    /** Stands in for that of the MQTT server, on a master without one. Undefined if nothing is known. */
+    firstNeededOffsets?(): Promise<ReadonlyMap<string, number> | undefined>;
+  };
   /** The open ports, by protocol name in lower case. */
   readonly protocols: Map<string, ProtocolReport>;
   /** Lets the store and the tables be repaired from other members while they open. */

@@ -289,7 +289,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     allows: access.allows,
     isHandedOver: mirrors.isHandedOver,
   });
-  startKeeping(diagnostics, onStop);
+  startKeeping(diagnostics, context);
   const health = new Health({
     ...context,
     config,

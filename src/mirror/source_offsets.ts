@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Tells an rmq source how far its topics are copied, so that "keep until consumed" waits for the mirror. */
+/** Tells an rmq source how far its topics are copied, so that "keep until consumed" and the removal of a set wait. */
 import { inParallel } from "../base/loop/in_parallel.ts";
 import { mirrorOffsetsRequest, type MirrorOffsetsResult } from "../protocol/bodies/topic_storage.ts";
 import { RequestCode } from "../protocol/request_code.ts";
 import { ResponseError } from "../protocol/response_error.ts";
 import { type AdminPeer, tryJson } from "../requests/ask.ts";
 
-/** A topic may get the setting at any time. */
+/** The source may have refused the offsets, or lost them in a failover. */
 const REPEAT_MS = 60_000;
 
 export interface CopiedQueue {
@@ -42,7 +42,7 @@ export class SourceOffsets {
     await inParallel([...new Set(queues.map(({ topic }) => topic))], (topic) => this.#send(topic, undefined));
   }
 
-  /** A refusal is no reason to stop copying. @returns whether the source keeps the topic for the mirror */
+  /** A refusal is no reason to stop copying. @returns whether the source keeps the offsets */
   async #send(topic: string, offsets: string | undefined): Promise<boolean> {
     const fields = mirrorOffsetsRequest.encode({ target: this.#target, topic, offsets });
     try {

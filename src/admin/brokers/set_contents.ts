@@ -6,6 +6,7 @@ import { printable } from "../../base/text/printable.ts";
 import { MIRROR_COUNT } from "../../protocol/bodies/mirror.ts";
 import type { MqttCopies } from "../../protocol/bodies/mqtt_sessions.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
+import { isMirrorReader, mirrorTargetOf } from "../../protocol/keep.ts";
 import { RESERVE_TIME, retentionMsOf, retentionText } from "../../protocol/retention.ts";
 import { isSystemGroup, PROBE_TOPIC } from "../../protocol/topic_name.ts";
 import { brokerConfig, runtimeInfo } from "../../requests/brokers.ts";
@@ -20,6 +21,7 @@ import { exactStatuses, unfinishedCount } from "../groups/group_status.ts";
 import { mqttCopies, mqttSessions } from "../mqtt.ts";
 import { countsOf, topicExtras } from "../topics/topic_counts.ts";
 import { kindOfTopic, reservedNames } from "../topics/topic_facts.ts";
+import { unlistedBacklogs } from "../topics/topic_storage.ts";
 import { drainedBrokers } from "./broker_drain.ts";
 
 /** By the key of their address in a broker's runtime table. */
@@ -112,18 +114,28 @@ async function topicContents(removal: Removal): Promise<string[]> {
     if (kind === "system" || topic === PROBE_TOPIC) return [];
     const stats = await topicStats(master, topic);
     const count = stats === undefined ? 0 : countsOf(stats).messages;
+    const unlisted = count > 0 ? await otherBacklogs(master, topic) : [];
     if (kind === "retry") {
       const isUnread = count > 0 && (await readersOf(master, config)).length === 0;
-      return isUnread ? [`no group has read ${count} retries in ${topic}`] : [];
+      return isUnread ? [`no group has read ${count} retries in ${topic}`] : unlisted;
     }
-    if (kind === "dlq") return count > extras.of(topic).settled ? [`${topic} has dead letters`] : [];
+    if (kind === "dlq") return count > extras.of(topic).settled ? [`${topic} has dead letters`] : unlisted;
     return [
       ...others.some(({ topics }) => topics.has(topic)) ? [] : [`no other set has the topic ${topic}`],
       ...await staticQueues(removal, topic),
+      ...unlisted,
       ...count > 0 ? await neededMessages(removal, config, count) : [],
     ];
   });
   return found.flat();
+}
+
+async function otherBacklogs(master: Broker, topic: string): Promise<string[]> {
+  return (await unlistedBacklogs(master, topic)).map(({ reader, count }) =>
+    isMirrorReader(reader)
+      ? `the mirror to ${mirrorTargetOf(reader)} has not copied ${count} messages of the topic ${topic}`
+      : `the group ${reader} has unsubscribed from ${count} messages of the topic ${topic}`
+  );
 }
 
 async function staticQueues({ cluster, master }: Removal, topic: string): Promise<string[]> {

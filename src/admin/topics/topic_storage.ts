@@ -3,6 +3,7 @@
 import { inParallel } from "../../base/loop/in_parallel.ts";
 import {
   type Amount,
+  type BrokerTopicStorage,
   type DeletedOffsets,
   deleteOffsetsRequest,
   purgeRequest,
@@ -43,6 +44,15 @@ export async function topicStorage(
     retentionMs: Number.isFinite(retentionMs) ? retentionMs : undefined,
     isKeptUntilConsumed: all.every((one) => one.isKeptUntilConsumed),
   };
+}
+
+/** Empty for Apache's brokers and older versions. */
+export async function unlistedBacklogs(
+  broker: AdminPeer,
+  topic: string,
+): Promise<BrokerTopicStorage["unlisted"]> {
+  const fields = topicStorageRequest.encode({ topic });
+  return (await tryJson<BrokerTopicStorage>(broker, RequestCode.GET_TOPIC_STORAGE, fields))?.unlisted ?? [];
 }
 
 /** @param beforeMs undefined for all messages */

@@ -10,13 +10,18 @@ import { commitMqttOffsets } from "./service_readers.ts";
 
 const logger = getLogger(["rmq", "broker"]);
 
-export function startKeeping(diagnostics: Diagnostics, onStop: BrokerContext["onStop"]): void {
+export function startKeeping(
+  diagnostics: Diagnostics,
+  { onStop, mqttMaster }: Pick<BrokerContext, "onStop" | "mqttMaster">,
+): void {
   const { clock, settings, store, keep, decisions, isSlave } = diagnostics;
   keep.firstOpenLetter = (topic, queueId) => firstOpenLetter(diagnostics, topic, queueId);
   let updating: Promise<void> | undefined;
   const timer = clock.every(settings().cleanIntervalMs, () => {
     if (!keep.keepsAny() && !store.tiers?.archive.holds.isActive) return;
-    updating ??= decisions.update().then(() => isSlave ? undefined : commitMqttOffsets(diagnostics))
+    updating ??= decisions.update().then(() =>
+      isSlave ? undefined : commitMqttOffsets(diagnostics, mqttMaster)
+    )
       .catch((error) =>
         logger.debug("finished messages may stay for longer: {problem}", { problem: messageOf(error) })
       )

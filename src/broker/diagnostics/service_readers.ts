@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Gives mirrors and MQTT sessions consumer offsets in the topics that are kept until consumed. */
+/** Gives consumer offsets to mirrors, and to MQTT sessions in the topics that are kept until consumed. */
 import { eachSliced } from "../../base/loop/slices.ts";
 import type { MirrorOffsetsRequest, MirrorOffsetsResult } from "../../protocol/bodies/topic_storage.ts";
 import { isMirrorReader, mirrorReaderOf, MQTT_READER } from "../../protocol/keep.ts";
 import { refused } from "../../protocol/response_error.ts";
+import type { BrokerContext } from "../context.ts";
 import type { Diagnostics } from "./diagnostics.ts";
 
 /** Clients choose the names. */
@@ -11,14 +12,14 @@ const MAX_MIRRORS_PER_TOPIC = 16;
 
 /** SET_MIRROR_OFFSETS. @throws ResponseError */
 export async function setMirrorOffsets(
-  { store, topics, offsets, keep }: Diagnostics,
+  { store, topics, offsets }: Diagnostics,
   { target, topic, offsets: text }: MirrorOffsetsRequest,
 ): Promise<MirrorOffsetsResult> {
   const reader = mirrorReaderOf(target);
   const config = topics.table.get(topic);
   const isKnown = offsets.queuesOf(reader, topic) !== undefined;
   if (text === undefined && isKnown) offsets.removeTopicOf(reader, topic);
-  if (text === undefined || config === undefined || !(isKnown || keep.keeps(topic))) return { isKept: false };
+  if (text === undefined || config === undefined) return { isKept: false };
   if (!isKnown && offsets.groupsOf(topic).filter(isMirrorReader).length >= MAX_MIRRORS_PER_TOPIC) {
     throw refused(`${topic} is kept for ${MAX_MIRRORS_PER_TOPIC} mirrors, which is the limit`);
   }
@@ -38,10 +39,12 @@ export async function setMirrorOffsets(
 /** On a master. Rejects while the sessions are unknown; the offsets then stay where they are. */
 export async function commitMqttOffsets(
   { clock, store, offsets, keep, protocols }: Diagnostics,
+  mqttMaster: BrokerContext["mqttMaster"],
 ): Promise<void> {
   // The answer says nothing about messages that arrive meanwhile.
   const knownEnd = store.dispatchedOffset;
-  const needed = await protocols.get("mqtt")?.firstNeededOffsets?.();
+  const needed = await protocols.get("mqtt")?.firstNeededOffsets?.() ??
+    await mqttMaster.firstNeededOffsets?.();
   if (needed === undefined || store.tiers?.isListed === false) return;
   const kept = needed.keys().filter((topic) => keep.keeps(topic));
   await eachSliced(clock, new Set([...kept, ...offsets.topicsOf(MQTT_READER)]), (topic) => {

@@ -1,10 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /** How much room a topic's messages take, and GET_TOPIC_STORAGE. */
-import type { Amount, TopicStorage } from "../../protocol/bodies/topic_storage.ts";
+import type { Amount, BrokerTopicStorage } from "../../protocol/bodies/topic_storage.ts";
+import { groupOfName } from "../../protocol/broadcast.ts";
+import { isMirrorReader } from "../../protocol/keep.ts";
+import type { Request } from "../../remoting/request.ts";
 import type { MessageStore } from "../../store/message_store.ts";
+import { isStillSubscribed } from "../offsets/admin_offset.ts";
 import { defaultRetentionMs } from "../retention/rules.ts";
 import { isCompacted } from "../topics/compaction.ts";
 import type { Diagnostics } from "./diagnostics.ts";
+import { lagOf, positionOf } from "./positions.ts";
 
 /** For a whole topic; each queue gives at least one. */
 const SIZE_SAMPLES = 16;
@@ -65,9 +70,12 @@ function sampledBytes(
 }
 
 export async function topicStorage(
-  { store, topics, settings, keep }: Diagnostics,
+  diagnostics: Diagnostics,
   { topic }: { topic: string },
-): Promise<TopicStorage> {
+  _peer: string,
+  { visibility }: Request,
+): Promise<BrokerTopicStorage> {
+  const { store, topics, settings, keep } = diagnostics;
   const { count, bytes } = amountOf(store, topic, rangesOf(store, topic));
   const config = topics.get(topic);
   const ownMs = config && isCompacted(config) ? Infinity : store.retention.rules.msOf(topic);
@@ -77,5 +85,17 @@ export async function topicStorage(
     bytes,
     retentionMs: Number.isFinite(ms) ? ms : undefined,
     isKeptUntilConsumed: ownMs === undefined && keep.keeps(topic) === true,
+    unlisted: unlistedBacklogs(diagnostics, topic).filter(({ reader }) => visibility.showsGroup(reader)),
   };
+}
+
+function unlistedBacklogs(diagnostics: Diagnostics, topic: string): BrokerTopicStorage["unlisted"] {
+  const { store, keep, clients } = diagnostics;
+  const readers = [...new Set(keep.readersOf(topic).map(groupOfName))]
+    .filter((reader) => isMirrorReader(reader) || !isStillSubscribed(clients, reader, topic));
+  return readers.flatMap((reader) => {
+    const count = store.queueIdsOf(topic)
+      .reduce((sum, queueId) => sum + lagOf(positionOf(diagnostics, { topic, group: reader, queueId })), 0);
+    return count > 0 ? { reader, count } : [];
+  });
 }

@@ -6,7 +6,7 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import { refused } from "../../protocol/response_error.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
-import type { Broker } from "../broker_view.ts";
+import { type Broker, STATE_TOPIC } from "../broker_view.ts";
 import { isEnforcing } from "../rights.ts";
 import type { State } from "../state.ts";
 import { mayRead } from "../permissions.ts";
@@ -34,6 +34,8 @@ export class PeerAnswers {
   readonly #source: LogSource;
   readonly #longAnswers: LongAnswers;
   readonly #retainedPages = new RetainedPages();
+  /** See `ReadQuestion.subscribed`. */
+  readonly #subscribed = new Set<string>();
   /** Undefined until the MQTT server is loaded. */
   #peers: State["peers"] | undefined;
 
@@ -64,12 +66,26 @@ export class PeerAnswers {
       const answer = await this.#answerOf(question, await this.#host?.state());
       return this.#respond(question, Buffer.from(JSON.stringify(answer)));
     }
+    for (const topic of question.subscribed ?? []) {
+      if (this.#broker.topics.get(topic) !== undefined) this.#subscribed.add(topic);
+    }
     const { records, ...read } = await this.#source.read(question);
     // A dry run may have begun while the read waited.
     this.#requireSameEnforcement(question);
     const masters = this.#peers?.all.filter(({ hasPort }) => hasPort).map(({ name }) => name);
     const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined, masters });
     return this.#respond(question, Buffer.concat(records), { answer });
+  }
+
+  /**
+   * For a master without a port. Subscribers on other masters have copies, and so need nothing here.
+   * @returns undefined if the log has sessions from a run with a port, whose messages must stay
+   */
+  firstNeededOffsets(): ReadonlyMap<string, number> | undefined {
+    const { store, topics } = this.#broker;
+    if (store.maxOffset(STATE_TOPIC, 0) > 0) return undefined;
+    for (const topic of this.#subscribed) if (topics.get(topic) === undefined) this.#subscribed.delete(topic);
+    return new Map(Array.from(this.#subscribed, (topic) => [topic, Infinity]));
   }
 
   #respond({ from, ask, takesPieces }: Question | ReadQuestion, body: Buffer, fields = {}): Response {

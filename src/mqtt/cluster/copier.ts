@@ -38,6 +38,8 @@ export class Copier {
   row: PeerRow | undefined;
   /** The topics that have had a message for which no filter could match. */
   readonly ignored = new Set<string>();
+  /** See `ReadQuestion.subscribed`. */
+  subscribed: readonly string[] | undefined;
   readonly #context: CopierContext;
   #savedOffset: number;
   /** The copies that the log may still lose: the end of each, and the offset of its original. */
@@ -60,7 +62,7 @@ export class Copier {
     skippedOffsets: ReadonlySet<number>,
   ): void {
     const { runMs, fromOffset, nextOffset, mark, hasPort, unreadable } = answer;
-    const { store, retained } = this.#context;
+    const { store, retained, filters } = this.#context;
     const old = this.row;
     const hasMoreRetained = hasPort && (answer.hasMoreRetained || old?.hasMoreRetained) || undefined;
     const position = { runMs, offset: fromOffset, mark, copiesBeforeRewind: old?.copiesBeforeRewind };
@@ -73,11 +75,13 @@ export class Copier {
     const unsafeCount = this.#unsafe.length;
     const messages: [Buffer, number][] = [];
     const retainedRows: RetainedRow[][] = [];
+    const topics = new Set<string>();
     mapRecords([records], (bytes, at) => {
       const frame = requireFrame(bytes, at);
       const topic = storedTopicOf(bytes, frame);
       if (topic === STATE_TOPIC) retainedRows.push(retainedRowsOf(bytes, frame));
       else if (!skippedOffsets.has(frame.physicalOffset) && this.#hasSubscriber(bytes, frame, topic)) {
+        if (!hasPort) topics.add(topic);
         messages.push([bytes.subarray(at, at + frame.totalBytes), frame.physicalOffset]);
       }
     });
@@ -85,6 +89,7 @@ export class Copier {
     // The copies follow the retained messages, because a restart continues behind the last copy.
     for (const [message, offset] of messages) this.#copy(row, message, offset);
     this.row = { ...row, offset: nextOffset };
+    this.subscribed = topics.size > 0 ? filters.namedAmong([...topics]) : undefined;
     if (this.#unsafe.length > unsafeCount || nextOffset - this.#savedOffset > UNSAVED_LOG_BYTES) this.#save();
   }
 

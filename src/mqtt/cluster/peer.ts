@@ -200,6 +200,7 @@ export class Peer {
       unreadable: row?.unreadable ?? [],
       waits,
       fetchesRetained: true,
+      subscribed: copier.subscribed,
       filters,
     };
     this.#filtersVersion = filters && ownFilters.version;

@@ -20,10 +20,12 @@ export class PeerRequestHandler {
 
   open(): void {
     this.#broker.mqttMaster.answer = (request) => this.#answer(request);
+    this.#broker.mqttMaster.firstNeededOffsets = async () => (await this.#answers)?.firstNeededOffsets();
   }
 
   async close(): Promise<void> {
     delete this.#broker.mqttMaster.answer;
+    delete this.#broker.mqttMaster.firstNeededOffsets;
     await (await this.#answers)?.close();
   }
 

@@ -55,6 +55,8 @@ export interface ReadQuestion extends QuestionHeader {
   readonly fetchesRetained?: true;
   /** Since 0.3.0. If set, messages that match none of the asking master's filters are left out. */
   readonly filters?: FilterUpdate | undefined;
+  /** Since 0.4.0, for a master without a port: the topics in its last answer that subscribers name. */
+  readonly subscribed?: readonly string[] | undefined;
 }
 
 /** The start of a `FilterList`. */

@@ -17,6 +17,12 @@ export interface TopicStorage extends Amount {
   readonly isKeptUntilConsumed: boolean;
 }
 
+/** The response to GET_TOPIC_STORAGE. */
+export interface BrokerTopicStorage extends TopicStorage {
+  /** The backlogs that are in no group's lag: of mirrors, and of groups whose members have dropped the topic. */
+  readonly unlisted: readonly { readonly reader: string; readonly count: number }[];
+}
+
 export const purgeRequest = header({
   topic: text,
   /** Messages that were stored before this time go; by default, and at most, all that are there. */

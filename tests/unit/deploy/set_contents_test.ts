@@ -67,7 +67,7 @@ function missed(
   set = "broker-b",
 ) {
   const topicsAt: Record<string, string[]> = {
-    "a:10911": ["orders"],
+    "a:10911": ["orders", "ledger"],
     [MASTER]: Object.keys(topics),
     "c:10931": ["bills"],
   };
@@ -76,6 +76,9 @@ function missed(
       return json({
         queueDatas: [{ brokerName: "broker-a", perm: READ_ONLY }, { brokerName: "broker-b", perm }],
         brokerDatas: [],
+        topicQueueMappingByBroker: fields!.topic === "ledger"
+          ? { "broker-a": { currIdMap: { 0: 0 } }, "broker-b": { currIdMap: { 1: 0, 2: 1 } } }
+          : undefined,
       });
     }
     if (code === RequestCode.GET_ALL_TOPIC_CONFIG) {
@@ -172,5 +175,11 @@ test("abandoned transactions, tiered storage and the only port of a protocol cou
 test("a group that has read a topic only on other sets counts", async () => {
   assert.deepEqual(await missed({ topics: { orders: [3] }, groupsElsewhere: ["billing", "audit"] }), [
     "the group audit has not read 3 messages of the topic orders",
+  ]);
+});
+
+test("the queues of a static topic that the set leads count, even without messages", async () => {
+  assert.deepEqual(await missed({ topics: { ledger: [0, 0] } }), [
+    "it leads 2 queues of the static topic ledger",
   ]);
 });

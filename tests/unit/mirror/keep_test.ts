@@ -31,3 +31,28 @@ test("a source that keeps messages until they are consumed waits for its mirror,
   );
   assert.match(refusal, /has no offsets/);
 });
+
+test("a drain names a mirror that lags behind its source, and the mirror's state on its target", async () => {
+  await using sites = await twoSites();
+  const { east, west, mirrors } = sites;
+  const linesOf = async (site: typeof east): Promise<string[]> => {
+    const { rmq } = site;
+    const set = site === east ? "east-a" : "west-a";
+    const { remaining } = await rmq.json("broker", "drain", set, "--yes", "--wait");
+    await rmq.ok("broker", "resume", set);
+    return remaining.filter((line: string) => line.includes("mirror"));
+  };
+  await east.send("orders", ["first"]);
+  await mirrors.copy("orders");
+  await east.send("orders", ["second", "third"]);
+  assert.match(
+    (await linesOf(east)).join(),
+    /^the mirror to west has not copied [23] messages of the topic orders$/,
+  );
+  assert.deepEqual(await linesOf(west), ["it has the position and the waiting messages of a mirror"]);
+  const stop = mirrors.run("orders");
+  await eventually(async () => (await linesOf(east)).length === 0);
+  await stop();
+  await mirrors.json("cutover", ["--yes"]);
+  assert.deepEqual(await linesOf(west), []);
+});

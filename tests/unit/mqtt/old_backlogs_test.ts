@@ -112,6 +112,26 @@ stageTest("a subscriber on another master counts as a reader", KEEPING, async (s
   await stage.freed("own message");
 });
 
+stageTest(
+  "a master without a port frees what subscribers on other masters read",
+  [...KEEPING, "mqttPort=-1"],
+  async (stage) => {
+    const other = await stage.set.member("b", "brokerName=broker-b", "mqttPort=0");
+    await other.start();
+    await subscribeAndLeave(other, "device", "T");
+    const subscriber = await connect(other, "s");
+    await subscriber.subscribe("#");
+    await stage.send("Unread", "unread message");
+    await stage.send("T", "own message");
+    await subscriber.received(2);
+    await subscriber.disconnect();
+    await stage.expire();
+    await stage.freed("own message");
+    assert.deepEqual(await stage.texts("Unread"), ["unread message"]);
+    assert.deepEqual(await backlogOf(other, "device"), ["own message"]);
+  },
+);
+
 stageTest("an old backlog moves with its session", KEEPING, async (stage) => {
   await subscribeAndLeave(stage.member, "device", "T");
   await stage.send("T", "old");

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What `rmq broker drain` finds on one of two real masters. */
 import assert from "node:assert/strict";
+import { encodeJson } from "../../../../../src/protocol/java_json.ts";
+import { RequestCode } from "../../../../../src/protocol/request_code.ts";
+import { RemotingClient } from "../../../../../src/remoting/client.ts";
+import { adminPeer, ask } from "../../../../../src/requests/ask.ts";
 import { KEPT } from "../../../mqtt/client.ts";
 import { connect, mastersTest } from "../../../mqtt/masters.ts";
 import { Rmq } from "../rmq.ts";
@@ -45,3 +49,30 @@ mastersTest("a set is empty once its sessions have moved with their messages", [
   await device.publish("t/x", "unacknowledged", { retain: true });
   assert.match(await rmq.ok(...DRAIN, "--move-sessions"), /Moved 1 MQTT session .*\nbroker-b is empty/);
 });
+
+mastersTest(
+  "a drain names the backlog of a topic that a group's members have dropped",
+  [],
+  async ({ set, b }) => {
+    const rmq = new Rmq(set.nameServer.address);
+    for (const topic of ["dropped", "current"]) await rmq.ok("topic", "create", topic, "-q", "1");
+    for (const body of ["a", "b", "c"]) await set.send(b, "dropped", { body });
+    await b.makeGroup("billing");
+    const client = new RemotingClient();
+    try {
+      const peer = adminPeer(client, b.address, 60_000);
+      const position = { consumerGroup: "billing", topic: "dropped", queueId: "0", commitOffset: "1" };
+      await ask(peer, RequestCode.UPDATE_CONSUMER_OFFSET, position);
+      assert.deepEqual((await rmq.json(...DRAIN)).remaining, [
+        "the group billing has not consumed 2 messages",
+      ]);
+      const consumer = { groupName: "billing", subscriptionDataSet: [{ topic: "current", subString: "*" }] };
+      await ask(peer, RequestCode.HEART_BEAT, {}, encodeJson({ clientID: "c", consumerDataSet: [consumer] }));
+      assert.deepEqual((await rmq.json(...DRAIN)).remaining, [
+        "the group billing has unsubscribed from 2 messages of the topic dropped",
+      ]);
+    } finally {
+      client.close();
+    }
+  },
+);
