@@ -166,6 +166,7 @@ fault("a slave's log has diverged from its master's", {
   await site.topic("orders", 3);
   await slave.stop();
   await master.stop();
+  await site.rmq.ok("broker", "forget", "broker-a", "1", "--yes");
   rmSync(master.store, { recursive: true });
   await master.start("brokerRole=ASYNC_MASTER");
   await slave.start();
