@@ -82,8 +82,9 @@ export class LogFlusher {
   /** Resolves when what is written now is flushed. @throws when a flush has failed */
   async flushed(): Promise<void> {
     const target = this.#log.writtenOffset;
+    if (this.#log.flushedOffset < target) this.request();
     while (this.#log.flushedOffset < target && !this.#hasFailed) {
-      this.request();
+      if (this.#running === undefined) this.request();
       await this.#running;
     }
     if (this.#hasFailed) throw new Error("a flush of the CommitLog had failed");
@@ -98,23 +99,27 @@ export class LogFlusher {
   async stop(): Promise<void> {
     this.#timer.cancel();
     this.onClosing();
-    await this.#running;
+    await this.#idle();
     await this.flushed();
+    await this.#idle();
     await this.#log.syncCut();
   }
 
+  async #idle(): Promise<void> {
+    while (this.#running !== undefined) await this.#running;
+  }
+
+  /** Ends after one sync: under steady load the next is always wanted, and `flushed` must not wait for a pause. */
   async #run(): Promise<void> {
     try {
-      while (this.#isWanted && !this.#hasFailed) {
-        this.#isWanted = false;
-        const { writtenOffset } = this.#log;
-        this.#syncSinceMs = this.#clock.monotonicMs();
-        await this.#sync(writtenOffset);
-        // After `giveUp`, a successful sync proves nothing.
-        if (this.#hasFailed) return;
-        this.#log.markFlushed(writtenOffset);
-        this.#onFlushed();
-      }
+      this.#isWanted = false;
+      const { writtenOffset } = this.#log;
+      this.#syncSinceMs = this.#clock.monotonicMs();
+      await this.#sync(writtenOffset);
+      // After `giveUp`, a successful sync proves nothing.
+      if (this.#hasFailed) return;
+      this.#log.markFlushed(writtenOffset);
+      this.#onFlushed();
     } catch (error) {
       this.#hasFailed = true;
       this.#onFailure(error);
@@ -122,6 +127,7 @@ export class LogFlusher {
       this.#running = undefined;
       this.#syncSinceMs = undefined;
     }
+    if (this.#isWanted) this.request();
   }
 
   /** Retries on a lack of descriptors, which loses no data. @throws other I/O errors */
