@@ -42,7 +42,10 @@ export type { StoreOptions };
 export class MessageStore extends StoreReads {
   readonly directory: StoreDirectory;
   /** Everything that needs old log files. */
-  readonly holders: Pick<LogHolders, "add" | "hold" | "askMaster" | "secureCopies">;
+  readonly holders: Pick<
+    LogHolders,
+    "add" | "hold" | "askMaster" | "secureCopies" | "leavingOffset" | "onRefused"
+  >;
   readonly #parts: StoreParts;
   #closed: Promise<void> | undefined;
   #cut: LogCut | undefined;

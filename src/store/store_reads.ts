@@ -18,6 +18,9 @@ export class StoreReads {
   readonly repairs: Repairs;
   /** Finds the copy of a record that a consumer still holds, by the offset that it had in a deleted log file. */
   readCarried: (physicalOffset: number) => Uint8Array | undefined = () => undefined;
+  /** Finds such records by key. Undefined if there are none at all. */
+  findCarried: (topic: string, key: string, maxCount: number) => Promise<Uint8Array[]> | undefined = () =>
+    undefined;
   readonly #parts: StoreParts;
 
   protected constructor(parts: StoreParts) {
@@ -190,7 +193,15 @@ export class StoreReads {
     beginMs: number,
     endMs: number,
   ): KeyQueryResult | Promise<KeyQueryResult> {
-    const found = (this.tiers ?? this.#parts.lookup).queryByKey(topic, key, maxCount, beginMs, endMs);
+    const stored = (this.tiers ?? this.#parts.lookup).queryByKey(topic, key, maxCount, beginMs, endMs);
+    const carried = this.findCarried(topic, key, maxCount);
+    const isMissing = (record: MessageRecord) =>
+      record.storeTimestampMs >= beginMs && record.storeTimestampMs <= endMs &&
+      record.physicalOffset < this.#parts.log.minOffset && !this.tiers?.holds(topic, record);
+    const found = carried === undefined ? stored : Promise.all([stored, carried]).then(([all, copies]) => ({
+      ...all,
+      records: [...copies.filter((copy) => isMissing(requireRecord(copy))), ...all.records].slice(-maxCount),
+    }));
     if (this.retention.oldestMsOf(topic) === -Infinity) return found;
     // The index has whole seconds, so its range of times can't tell.
     const kept = (all: KeyQueryResult) => ({

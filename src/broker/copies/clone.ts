@@ -9,7 +9,9 @@ import {
   carriedRetries,
   copiesIn,
   delayedMessages,
+  recordsIn,
   type Unfinished,
+  unfinishedIn,
   unfinishedRetries,
 } from "./unfinished.ts";
 
@@ -31,6 +33,7 @@ export async function cloneCopies(
     [...topics].flatMap((topic) => popRetryTopicsOf(topic, from)),
   );
   const pulled = [...unfinishedRetries(parts, from, [retryTopicOf(from)]), ...delayedRetries(parts, from)];
+  const leased = [...topics].flatMap((topic) => carriedLeases(parts, from, topic));
   let count = 0;
   try {
     pulled.push(await carriedRetries(parts, from));
@@ -43,10 +46,25 @@ export async function cloneCopies(
         }
       }
     }
+    for (const queue of leased) {
+      for await (const record of recordsIn(parts, queue)) {
+        storeForPops(parts, to, queue.topic, record);
+        count++;
+      }
+    }
     if (count > 0) await parts.pop.cursors.flush();
   } catch (error) {
     throw asResponseError(error);
   }
+}
+
+/** No offset leads to an unacknowledged message whose log file is deleted. */
+function carriedLeases(parts: CopyParts, group: string, topic: string): Unfinished[] {
+  return parts.store.queueIdsOf(topic).map((queueId) => {
+    const queue = unfinishedIn(parts, { topic, group, queueId });
+    const start = parts.store.minOffset(topic, queueId);
+    return { ...queue, pending: queue.pending.filter((offset) => offset < start), next: queue.end };
+  });
 }
 
 function delayedRetries(parts: CopyParts, group: string): Unfinished[] {

@@ -10,7 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { orderTableFromJson, type QueueOrder } from "../../protocol/bodies/order_info.ts";
-import { clientIdOfName, groupOfName } from "../../protocol/broadcast.ts";
+import { clientIdOfName, groupOfName, isMemberName } from "../../protocol/broadcast.ts";
 import { parentOrSelf } from "../../protocol/lite.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
@@ -31,7 +31,7 @@ import type { Topics } from "../topics/topics.ts";
 import type { UnreadablePlaces } from "../state/unreadable_places.ts";
 import { Members, type MembersOptions } from "./broadcast/members.ts";
 import type { Cursor, GroupQueue } from "./cursors/cursor.ts";
-import { type Lease, NO_KEY } from "./cursors/lease.ts";
+import { attemptsAfter, type Lease, NO_KEY } from "./cursors/lease.ts";
 import { Cursors } from "./cursors/cursors.ts";
 import { Deadlines } from "./cursors/deadlines.ts";
 import { adoptOrderedPops } from "./apache/order_file.ts";
@@ -160,6 +160,7 @@ export class PopConsumption {
       },
       // An ack and the delivery that it allows share a write, a flush and a round to the slaves.
       beforeBatch: () => this.hold.serveWoken(),
+      beforePulling: (cursor) => this.retryCarried(cursor),
       onDeadline: (cursor, dueMs) => this.#deadlines.watch(cursor, dueMs),
     });
     const { cursors, counts } = this;
@@ -167,6 +168,7 @@ export class PopConsumption {
     this.leased = leased;
     log.holders.add(leased);
     log.readCarried = (physicalOffset) => leased.originalAt(physicalOffset);
+    log.findCarried = (...query) => leased.originalsByKey(...query);
     const wakeGroup = (topic: string, group: string) => this.#wakeGroup(topic, group);
     this.definitions = new GroupDefinitions(options);
     this.members = new Members({
@@ -240,6 +242,7 @@ export class PopConsumption {
     this.reviveLog = new ReviveLog({ store, clock, storeHost, reviveTopic, timed, counts });
     this.revive = new Revive({
       store,
+      leased,
       clock,
       unreadable: options.unreadable,
       deletedTopics: options.deletedTopics,
@@ -306,6 +309,22 @@ export class PopConsumption {
       (key === NO_KEY ? !this.isBlocked(topic, group, queueId) : !cursor.lines?.ofKey(key)?.runningCount);
     if (isFree || (wasFull && !this.reader.isFull(cursor))) this.wakeAt(topic, group, queueId);
     this.onAnswered(cursor, lease);
+  }
+
+  /**
+   * Moves the pending messages whose log file is deleted to the retry topic, where they need no cursor.
+   * @throws if one can't be read or stored
+   */
+  retryCarried(cursor: Cursor): void {
+    const { topic, group, queueId } = cursor;
+    if (this.#options.isSlave || isMemberName(group)) return;
+    const popTimeMs = this.#options.clock.nowMs();
+    for (const [offset, record] of this.leased.orphansOf(cursor)) {
+      this.cursors.requireWritable();
+      const attempts = attemptsAfter(cursor.pending.get(offset)!);
+      this.retries.store({ topic, group, queueId, popTimeMs, attempts, isLocal: true }, record);
+      this.cursors.finish(cursor, offset);
+    }
   }
 
   /** The consumer has acknowledged a message or reported its failure. After a suspect, it may get the next. */

@@ -17,7 +17,7 @@ import { attemptsAfter, dueMsOf } from "./cursors/lease.ts";
 
 export interface ExportOptions {
   readonly clock: Clock;
-  readonly pop: Pick<PopConsumption, "cursors" | "reviveLog">;
+  readonly pop: Pick<PopConsumption, "cursors" | "reviveLog" | "retryCarried">;
   readonly offsets: Pick<ConsumerOffsets, "flush">;
   readonly settings: () => {
     readonly brokerName: string;
@@ -30,6 +30,7 @@ export async function exportPending(options: ExportOptions): Promise<Response> {
   try {
     cursors.requireWritable();
     for (const cursor of [...cursors.all()]) {
+      options.pop.retryCarried(cursor);
       await eachSliced(clock, [...cursor.pending.keys()], (offset) => exportOne(options, cursor, offset));
     }
     await cursors.flush();

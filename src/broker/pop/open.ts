@@ -5,6 +5,9 @@ import type { AppendTarget } from "../durability/open.ts";
 import type { Clients } from "../clients/clients.ts";
 import type { BrokerContext } from "../context.ts";
 import type { NameServers } from "../registration/open.ts";
+import { reviveTopicOf } from "../schedule/revive_topic.ts";
+import type { Timers } from "../schedule/timers.ts";
+import { checkPointsHolder } from "./apache/holder.ts";
 import { PopConsumption, type PopConsumptionOptions } from "./consumption.ts";
 import {
   askOtherDefinitions,
@@ -19,7 +22,6 @@ type Needed =
   | "groups"
   | "offsets"
   | "deletedTopics"
-  | "timers"
   | "statistics"
   | "unreadable"
   | "retentions";
@@ -29,6 +31,7 @@ export function openPop(
   parts: Pick<PopConsumptionOptions, Needed> & Pick<NameServers, "route" | "nameServers"> & {
     store: MessageStore;
     clients: Clients;
+    timers: Timers;
   } & Pick<OtherMastersOptions, "absentSets" | "setsOf">,
   target: AppendTarget,
 ): PopConsumption {
@@ -84,6 +87,10 @@ export function openPop(
     remote: remoteMessages({ client: context.delegatingClient, route: parts.route }),
   });
   context.onStop(() => pop.stop());
+  const reviveTopic = reviveTopicOf(context.settings().clusterName);
+  parts.store.holders.add(
+    checkPointsHolder({ ...parts, clock: context.clock, leased: pop.leased, reviveTopic }),
+  );
   const { wanted } = parts.clients;
   if (!context.isSlave) context.onStop(wanted.keepIn(pop.modes));
   // A pop may wait before the message of a member that has left.

@@ -46,7 +46,7 @@ const logger = getLogger(["rmq", "pop"]);
 
 export interface PopReaderOptions {
   store: ReadableQueues;
-  leased: Pick<LeasedCopies, "read" | "has">;
+  leased: Pick<LeasedCopies, "read" | "has" | "onPopped">;
   offsets: Pick<ConsumerOffsets, "commit" | "takeReset" | "hasPendingReset">;
   cursors: Cursors;
   retries: Pick<Retries, "isForeign">;
@@ -561,6 +561,7 @@ export class PopReader {
   /** @param from where the read began */
   #deliver({ query, queue: { topic, group, queueId }, popped }: Visit, from: number, taken: Taken): void {
     const { offsets, byteCount } = taken;
+    this.#options.leased.onPopped(topic, queueId, taken.records);
     // A batch ack counts its distances from here.
     const startOffset = offsets[offsets.length - 1] - from <= MAX_DISTANCE ? from : offsets[0];
     popped.queues.push({ retry: retryFlagOf(topic), queueId, startOffset, offsets });

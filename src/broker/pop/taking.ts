@@ -51,7 +51,10 @@ export function placedRecords({ records }: GetResult, offsets: readonly number[]
 }
 
 /** The records of a read, by their offsets in its queue. */
-export function recordsByOffset(topic: string, { records }: GetResult): Map<number, Uint8Array> {
+export function recordsByOffset(
+  topic: string,
+  { records }: { records: readonly Uint8Array[] },
+): Map<number, Uint8Array> {
   const offsets = queueOffsetsIn(topic, records);
   const stored = mapRecords(records, (bytes, at) => bytes.subarray(at, at + bytes.readInt32BE(at)));
   return new Map(stored.map((bytes, index) => [offsets[index], bytes]));

@@ -6,6 +6,7 @@ import {
   queryMessageResponse,
   viewMessageRequest,
 } from "../../protocol/headers/query.ts";
+import { LEASED_TOPIC } from "../../protocol/message/private_topics.ts";
 import type { MessageRecord } from "../../protocol/message/record.ts";
 import { requireRecord } from "../../protocol/message/records.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
@@ -61,6 +62,8 @@ function handleQuery(options: QueryMessageOptions, request: Request): Response |
   const { store, queryMaxCount, indexQueryMaxCount } = options;
   const { topic, key, maxNum, beginTimestamp, endTimestamp, indexType, _UNIQUE_KEY_QUERY } =
     queryMessageRequest.decode(request.fields);
+  // These copies have the keys of all topics' messages.
+  if (topic === LEASED_TOPIC) throw new ResponseError(ResponseCode.NO_PERMISSION, `${topic} is private`);
   const isUniqueKey = _UNIQUE_KEY_QUERY?.toLowerCase() === "true";
   const maxCount = Math.min(Math.max(isUniqueKey ? queryMaxCount : maxNum, 0), indexQueryMaxCount);
   const query: Query = [topic, key, maxCount, beginTimestamp, endTimestamp];

@@ -59,6 +59,8 @@ export interface LogHoldersOptions {
 
 export class LogHolders {
   hold: LogHold | undefined;
+  /** The log before this offset is deleted, or about to be. Whoever begins to need a record of it must carry it at once. */
+  leavingOffset = 0;
   /** On a slave: asks for the extent of the master's log. Undefined while there is no master. */
   askMaster: () => Promise<{ minOffset: number; maxOffset: number }> | undefined = () => undefined;
   readonly #options: LogHoldersOptions;
@@ -66,7 +68,6 @@ export class LogHolders {
   readonly #carried: CarriedBytes;
   /** The end of the last copy in the log. */
   #carriedOffset = 0;
-  #lastCarrier = "";
   #uncheckedBytes = 0;
   /** Why copies of the current file were not stored. */
   #loss: Error | undefined;
@@ -99,9 +100,15 @@ export class LogHolders {
   /** Call when the records from `fromOffset` on were not stored. */
   onLoss(fromOffset: number, error: Error): void {
     if (fromOffset >= this.#carriedOffset) return;
-    this.#loss = error;
+    this.onRefused(error);
     // A failed write takes its records back. After a failed sync they stay, and are never flushed.
     this.#carriedOffset = Math.min(this.#carriedOffset, this.#options.log.appendedOffset);
+  }
+
+  /** Call when a copy was not stored. Its file stays, unless it is gone already. */
+  onRefused(error: Error): void {
+    this.#loss = error;
+    this.leavingOffset = this.#options.log.minOffset;
   }
 
   /**
@@ -116,6 +123,8 @@ export class LogHolders {
   ): Promise<boolean> {
     const carriers: LogHolder[] = [];
     let name = "";
+    this.#loss = undefined;
+    this.leavingOffset = endOffset;
     try {
       for (const holder of this.#holders) {
         name = holder.name;
@@ -134,13 +143,11 @@ export class LogHolders {
         }
         carriers.push(holder);
       }
-      this.#loss = undefined;
       for (const holder of carriers) {
         name = holder.name;
-        this.#lastCarrier = name;
         await run(() => this.#carry(holder, endOffset));
       }
-      name = this.#lastCarrier;
+      name = carriers.at(-1)?.name ?? this.hold?.holder ?? "waiting messages";
       await this.secureCopies();
     } catch (error) {
       return this.#keep(name, messageOf(error), true);
@@ -167,20 +174,24 @@ export class LogHolders {
 
   /** Resolves once no crash and no failover can remove the copies so far. A holder awaits it before it forgets originals. */
   async secureCopies(): Promise<void> {
-    const { clock, log, flush, confirmedOffset } = this.#options;
-    // A need may also have ended by a delivery, whose record must be durable too.
+    const { clock, log, flush, confirmedOffset, isCopy } = this.#options;
+    // A need may also have ended by a delivery, whose record must be durable and confirmed too.
     await flush().catch((error) => {
       if (log.flushedOffset < this.#carriedOffset) throw error;
     });
     if (this.#loss !== undefined) throw this.#loss;
-    for (let waitedMs = 0; confirmedOffset() < this.#carriedOffset; waitedMs += CONFIRMATION_POLL_MS) {
+    const endOffset = isCopy() ? 0 : log.flushedOffset;
+    for (let waitedMs = 0; confirmedOffset() < endOffset; waitedMs += CONFIRMATION_POLL_MS) {
       const isOver = waitedMs >= CONFIRMATION_TIMEOUT_MS || this.#options.refusal.of("state") !== undefined;
       if (isOver) throw new Error("the slaves have not confirmed their copies");
       await sleep(clock, CONFIRMATION_POLL_MS);
     }
   }
 
-  /** Whether the master has deleted the file, and this slave has the copies or can't get them before it deletes. */
+  /**
+   * Whether the master has deleted the file, and this slave has the copies or can't get them before it deletes.
+   * In the second case the master has confirmed them without this slave, so no controller elects it.
+   */
   async #hasMasterDeleted(endOffset: number): Promise<boolean> {
     const { log, refusal } = this.#options;
     if (this.#masterLog.minOffset < endOffset) {
@@ -192,7 +203,8 @@ export class LogHolders {
   }
 
   #keep(holder: string, reason: string, hasFailed: boolean): false {
-    const { clock } = this.#options;
+    const { clock, log } = this.#options;
+    this.leavingOffset = log.minOffset;
     const before = this.hold;
     this.hold = { holder, reason, hasFailed, sinceMs: before?.sinceMs ?? clock.monotonicMs() };
     const isNew = before?.holder !== holder || before.reason !== reason;

@@ -26,7 +26,7 @@ export interface LogExpiryOptions {
   disk: Pick<DiskSpace, "check">;
   refusal: Refusal;
   limits: CleanOptions;
-  holders: Pick<LogHolders, "release" | "hold">;
+  holders: Pick<LogHolders, "release" | "hold" | "leavingOffset">;
   /** Pause after each file, since deletion loads the disk. */
   deletePauseMs: number;
   beginDeletion: BeginDeletion;
@@ -103,7 +103,7 @@ export class LogExpiry {
       if (!isFree || this.isPaused) return false;
       deletion ??= { end: await beginDeletion(), logStart: log.minOffset, isEarly };
       deletion.isEarly ||= isEarly;
-      return true;
+      return holders.leavingOffset > log.minOffset || log.lacksOldestFile;
     };
     this.#isDeleting = true;
     try {

@@ -64,6 +64,8 @@ export interface ReviveOptions {
       queueOffset: number,
     ): { readonly physicalOffset: number } | undefined;
   };
+  /** Reads the messages of checkpoints, also after their log file is deleted. */
+  leased: Pick<ReadableQueues, "getMessages">;
   clock: Clock;
   unreadable: Pick<UnreadablePlaces, "watch">;
   retries: Pick<Retries, "isWanted" | "store">;
@@ -488,7 +490,7 @@ class ReviveQueue {
 
   async #message(checkPoint: CheckPoint, offset: number): Promise<MessageRecord | undefined> {
     if (this.#isRemote(checkPoint)) return await this.#options.remote(checkPoint, offset);
-    const record = await messageAt(this.#options.store, checkPoint.topic, checkPoint.queueId, offset);
+    const record = await messageAt(this.#options.leased, checkPoint.topic, checkPoint.queueId, offset);
     return record === undefined || this.#isRecreated(checkPoint, record) ? undefined : record;
   }
 

@@ -49,6 +49,8 @@ export interface CursorsOptions extends CursorJournalOptions {
   readonly flushDelayMs?: number;
   /** See `JournalOwner.beforeBatch`. */
   readonly beforeBatch?: () => void;
+  /** Called before a commit drops a cursor. If it throws, the cursor stays until the next commit. */
+  readonly beforePulling?: (cursor: Cursor) => void;
   /** Called when a cursor has a lease that ends at `dueMs`. */
   readonly onDeadline: (cursor: Cursor, dueMs: number) => void;
 }
@@ -341,6 +343,12 @@ export class Cursors implements OffsetMoves {
   onCommit(group: string, topic: string, queueId: number, offset: number): boolean {
     const cursor = this.#cursorToMove(topic, group, queueId);
     if (cursor === undefined) return false;
+    try {
+      this.#options.beforePulling?.(cursor);
+    } catch (error) {
+      logger.debug("{group} keeps its popped messages of {topic}: {error}", { group, topic, error });
+      return false;
+    }
     this.#move(cursor, () => this.#drop(cursor));
     return offset < cursor.next;
   }

@@ -251,3 +251,22 @@ test("a full disk is logged once, and refuses messages until it has room", async
   });
   assert.deepEqual(lines, ["it is full"]);
 });
+
+test("a master keeps a file until electable slaves have the records that ended their need for it", async () => {
+  const { deletedCount, set, log, holders } = newExpiry({
+    holder: { firstNeededOffset: () => Infinity },
+  });
+  set.confirmedOffset = log.appendedOffset;
+  append(log, "retry");
+  assert.equal(await deletedCount(), 0);
+  assert.match(holders.hold!.reason, /not confirmed/);
+  set.confirmedOffset = log.appendedOffset;
+  assert.equal(await deletedCount(), 5);
+});
+
+test("a copy that is refused at the last moment keeps its file", async () => {
+  const { deletedCount, holders } = newExpiry({
+    beginDeletion: async () => (holders.onRefused(new Error("no room")), async () => {}),
+  });
+  assert.equal(await deletedCount(), 0);
+});

@@ -63,6 +63,7 @@ function newRevive({ storesRemotely = false } = {}) {
   };
   const revive = new Revive({
     store,
+    leased: store,
     clock,
     storesRemotely,
     brokerName: "own",
