@@ -3,6 +3,7 @@
  * What every request code means to a server, apart from its handler and its rights. A code does not compile until
  * it has a complete row here, so none gets an unsafe default.
  */
+import { bool } from "./header.ts";
 import { RequestCode } from "./request_code.ts";
 
 /** What the request's body holds. `remoting/request_bounds.ts` has the bound of each kind. */
@@ -287,4 +288,10 @@ export function codesWith<Trait extends keyof RequestTraits>(
   ...values: RequestTraits[Trait][]
 ): number[] {
   return [...REQUEST_TRAITS].filter(([, traits]) => values.includes(traits[trait])).map(([code]) => code);
+}
+
+/** Whether a request only asks what its change would do, so that slaves have nothing to copy. */
+export function isPreview(code: number, dryRun: string | undefined): boolean {
+  return (code === RequestCode.PURGE_TOPIC || code === RequestCode.SKIP_MESSAGE) &&
+    bool.read(dryRun, "dryRun");
 }

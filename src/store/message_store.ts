@@ -169,6 +169,11 @@ export class MessageStore extends StoreReads {
     return this.#parts.refusal.of(kind);
   }
 
+  /** Lets a slave's log take the room that is reserved for the state of consumers. */
+  copyIntoReserveWhile(condition: () => boolean): void {
+    this.#parts.refusal.copiesIntoReserve = condition;
+  }
+
   /** Like `refusal`, for monitoring: stays set between write attempts on a full disk. */
   get trouble(): string | undefined {
     return this.#parts.refusal.now?.message ?? this.#parts.failures.lastFailure;

@@ -18,6 +18,8 @@ export interface CurrentRefusal {
 
 /** Whether the store rejects appends, and why. */
 export class Refusal {
+  /** Whether copies go on for as long as the state of consumers does. */
+  copiesIntoReserve = () => false;
   /** Keyed by source, since each source clears only its own reason. */
   readonly #reasons = new Map<string, CurrentRefusal>();
   #now: CurrentRefusal | undefined;
@@ -30,7 +32,7 @@ export class Refusal {
   }
 
   of(kind: AppendKind): CurrentRefusal | undefined {
-    return this.#now ?? this.#noRoom?.get(kind);
+    return this.#now ?? this.#noRoom?.get(kind === "copy" && this.copiesIntoReserve() ? "state" : kind);
   }
 
   /** Sets the kinds of append for which the disk is too full. @param cause is added for new messages */

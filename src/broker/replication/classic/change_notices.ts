@@ -12,7 +12,7 @@ import type { MasterApi } from "../../../requests/master_api.ts";
 import { copyingSlave, tableChanges, UNCONFIRMED_SLAVES_FIELD } from "../../../protocol/headers/member.ts";
 import { IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
-import { codesWith } from "../../../protocol/request_traits.ts";
+import { codesWith, isPreview } from "../../../protocol/request_traits.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import type { Response } from "../../../remoting/command.ts";
 import type { Connection } from "../../../remoting/connection.ts";
@@ -96,6 +96,7 @@ export class ChangeNotices {
 
   #change(handler: Handler, request: Request): ReturnType<Handler> {
     const outcome = handler(request);
+    if (isPreview(request.command.code, request.fields?.dryRun)) return outcome;
     const hasSlaves = this.#listeners.size > 0 || this.#slaves().size > 0;
     return outcome === LATER || !hasSlaves ? outcome : this.#whenCopied(outcome);
   }

@@ -66,8 +66,9 @@ export class Slave {
     this.#options = options;
     const { clock, log, steps } = options;
     this.#master = new KnownMaster(options.ownAddress, options.haMasterAddress, options.masterNote);
-    const master = () => this.#mayCopy() ? this.#api() : undefined;
-    this.#copy = new MetadataCopy({ clock, master, steps });
+    const master = () => this.isFollowing && this.#mayCopy() ? this.#api() : undefined;
+    const masterWhileFull = () => this.state.lacksRoom && this.#mayCopy() ? this.#api() : undefined;
+    this.#copy = new MetadataCopy({ clock, master, masterWhileFull, steps });
     this.#changes = new ChangeListener({
       clock,
       brokerId: options.brokerId,
@@ -157,7 +158,7 @@ export class Slave {
 
   /** A master that is replicating is alive, even if no name server lists it. */
   #mayCopy(): boolean {
-    return this.isFollowing && this.#master.lastAddress !== undefined && !this.#options.isActing?.();
+    return this.#master.lastAddress !== undefined && !this.#options.isActing?.();
   }
 
   /** @returns whether every table that a request can change was copied */

@@ -44,6 +44,8 @@ export class DiskWatch {
   problem: string | undefined;
   /** False until the member knows that no in-sync member has the room to keep what it would delete. */
   hasNoRelief = false;
+  /** Whether the other in-sync members have said that they take no new messages either. */
+  isSetFull = false;
   readonly #clock: Clock;
   readonly #peers: Peers;
   #lookedMs = -Infinity;
@@ -77,12 +79,16 @@ export class DiskWatch {
     // One failed write is no reason for an election.
     const isLasting = this.#hadTrouble;
     this.#hadTrouble = trouble !== undefined;
-    if (trouble === undefined) this.hasNoRelief = false;
+    if (trouble === undefined) {
+      this.hasNoRelief = false;
+      this.isSetFull = false;
+    }
     if (trouble === undefined || !isLasting) return undefined;
     try {
       const isAlone = role.inSync?.known.members.length === 1;
       const { answering, silentIds } = isAlone ? NO_PEERS : await this.#peers.inSyncPeers();
       const [best] = answering.toSorted((a, b) => a.fitness - b.fitness);
+      this.isSetFull = best?.fitness === Fitness.CANNOT_WRITE;
       const keeper = answering.find(({ hasRoom }) => hasRoom);
       const isMaster = role.inSync?.confirmation.isOver === false;
       const hasSuccessor = isMaster && best !== undefined && best.fitness < this.fitness;

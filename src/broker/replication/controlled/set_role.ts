@@ -127,6 +127,8 @@ export class SetRole implements ReplicaRole {
       parts.deletedTopics.onNoted(() => feed.changeNow());
     }
     if (following === undefined) return;
+    // A full master writes little but acks, which need this slave's confirmation.
+    store.copyIntoReserveWhile(() => member.disk.isSetFull);
     store.holders.askMaster = () =>
       following.master && MasterApi.at(following.master.client, following.master.address).log();
     rewindRestartedQueues({ offsets, deletedTopics: parts.deletedTopics, store });

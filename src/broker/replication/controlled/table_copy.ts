@@ -69,7 +69,21 @@ export class TableCopy {
     const { following } = this.#options;
     while (!this.#isStopped) {
       if (following.isFollowing) await this.#copyFrom(following.master!);
+      else if (following.state.lacksRoom) await this.#copyWhileFull(following.master!);
       else await this.#pause(LOOK_MS);
+    }
+  }
+
+  /** Reports no version, because the log is behind. */
+  async #copyWhileFull(master: FollowedMaster): Promise<void> {
+    const { clock, following, steps } = this.#options;
+    const isOver = () => this.#isStopped || following.master !== master || !following.state.lacksRoom;
+    const api = MasterApi.at(master.client, master.address);
+    const masterWhileFull = () => isOver() ? undefined : api;
+    const tables = new MetadataCopy({ clock, master: () => undefined, masterWhileFull, steps: steps() });
+    while (!isOver()) {
+      await tables.copy();
+      await this.#pause(POLL_MS, isOver);
     }
   }
 

@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../../../base/loop/clock.ts";
 import { HAND_OVER_FIELD, tablesCopied, tablesOffered } from "../../../protocol/headers/member.ts";
 import { handOverOffset, IS_RESET_FIELD } from "../../../protocol/headers/offset.ts";
 import { RequestCode } from "../../../protocol/request_code.ts";
-import { codesWith } from "../../../protocol/request_traits.ts";
+import { codesWith, isPreview } from "../../../protocol/request_traits.ts";
 import { ResponseCode } from "../../../protocol/response_code.ts";
 import { ResponseError } from "../../../protocol/response_error.ts";
 import type { Response } from "../../../remoting/command.ts";
@@ -85,6 +85,7 @@ export class TableFeed {
     for (const changes of ["tables", "offsets", "queues"] as const) {
       dispatch.wrap(codesWith("changes", changes), (handler) => (request) => {
         const outcome = handler(request);
+        if (isPreview(request.command.code, request.fields?.dryRun)) return outcome;
         return outcome === LATER ? outcome : this.whenCopied(outcome, changes !== "tables");
       });
     }

@@ -82,6 +82,7 @@ export class ReplicationSlave {
   #master: MasterToFollow | undefined;
   #phase: SlavePhase = "IDLE";
   #problem: string | undefined;
+  #lacksRoom = false;
   #complaint = "";
   #complaintMs = -Infinity;
   #differences = 0;
@@ -125,6 +126,7 @@ export class ReplicationSlave {
       masterAddress: this.#master?.haAddress,
       localPort: this.#pipe?.localPort,
       problem: this.#problem,
+      lacksRoom: this.#lacksRoom,
       lastReadMs: this.#lastReadWallMs,
       lastReportMs: this.#lastReportWallMs,
       receivedBytesPerSecond: this.#rate.bytesPerSecond,
@@ -167,6 +169,7 @@ export class ReplicationSlave {
   /** Cancels the current attempt and drops any partial record. */
   #disconnect(): void {
     this.#attempt++;
+    this.#lacksRoom = false;
     this.#retry?.cancel();
     this.#retry = undefined;
     this.#bulkReport?.cancel();
@@ -206,6 +209,7 @@ export class ReplicationSlave {
     const compared: StreamOpening = await (stream?.open({ probe, connect, check }) ??
       compareWithMaster({ store, probe, startAtLastFile, wasRefused }));
     if (isOver()) return compared.pipe?.close();
+    this.#lacksRoom = false;
     if (!compared.fits) {
       const { problem, expired } = compared;
       if (expired === undefined || onExpired === undefined) return this.#refuse(problem);
@@ -222,7 +226,9 @@ export class ReplicationSlave {
     const refusal = store.refusalOf("copy");
     if (refusal !== undefined) {
       compared.pipe?.close();
-      return this.#onLost(refusal.message, true);
+      this.#onLost(refusal.message, true);
+      this.#lacksRoom = refusal.reason === "DISK_FULL";
+      return;
     }
     const pipe = compared.pipe ?? await connect(haAddress);
     if (isOver()) return pipe.close();

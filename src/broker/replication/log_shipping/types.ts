@@ -36,7 +36,7 @@ export interface ReplicaLog extends Log {
   /** The offset of the last whole record; -1 if there is none. */
   readonly lastRecordOffset: number;
   /** Why the store rejects a master's bytes; undefined if it accepts them. */
-  refusalOf(kind: "copy"): { readonly message: string } | undefined;
+  refusalOf(kind: "copy"): { readonly reason?: string; readonly message: string } | undefined;
   /**
    * Accepts bytes from within one file of the master's log. Whole records are appended in memory unchanged,
    * for `writeReplicated`; a partial record is buffered.
@@ -100,6 +100,8 @@ export interface FollowerState {
   readonly localPort?: number | undefined;
   /** Why the slave is not following; undefined while following or on the first attempt. */
   readonly problem: string | undefined;
+  /** The logs match, but the disk is too full to follow. */
+  readonly lacksRoom?: boolean;
   /** Wall-clock times of the last read and the last report; 0 if there was none. */
   readonly lastReadMs: number;
   readonly lastReportMs: number;

@@ -37,6 +37,8 @@ export interface MetadataCopyOptions {
   clock: Clock;
   /** Undefined while the slave is not replicating. */
   master: () => MasterApi | undefined;
+  /** The master of a slave that is too full to replicate. Only what can free kept messages is copied from it. */
+  masterWhileFull?: () => MasterApi | undefined;
   steps: readonly CopyStep[];
 }
 
@@ -88,7 +90,9 @@ export class MetadataCopy {
     const copied = new Set<string>();
     for (const step of steps) {
       // The master may have gone offline since the previous step.
-      const master = this.#options.master();
+      const whileFull = this.#options.masterWhileFull?.();
+      if (whileFull !== undefined && !FREEING_STEPS.includes(step.what)) continue;
+      const master = whileFull ?? this.#options.master();
       if (master === undefined) {
         for (const { forget } of steps) forget?.();
         return copied;
@@ -137,7 +141,9 @@ export interface CopiedTables extends DefinitionTables {
 }
 
 export const TOPICS_STEP = "topics";
+const GROUPS_STEP = "groups";
 export const OFFSETS_STEP = "consumer offsets";
+const FREEING_STEPS = [TOPICS_STEP, GROUPS_STEP, OFFSETS_STEP];
 
 export function copySteps(tables: CopiedTables): CopyStep[] {
   const { clock, offsets, delay, timers, modes, log } = tables;
@@ -147,7 +153,7 @@ export function copySteps(tables: CopiedTables): CopyStep[] {
   const checkpoints = new DeferredTable<Uint8Array>(log, clock);
   return [
     { what: TOPICS_STEP, kind: "table", isRequired: true, copy: topicCopier(tables) },
-    { what: "groups", kind: "table", isRequired: true, copy: groupCopier(tables) },
+    { what: GROUPS_STEP, kind: "table", isRequired: true, copy: groupCopier(tables) },
     {
       what: OFFSETS_STEP,
       kind: "progress",
