@@ -160,7 +160,8 @@ export const OwnFiles = {
       bootId: optionalText,
       mayLackEnd: flag,
       masterEpoch: orZero,
-      lacksUntilMs: orZero,
+      // From the time of a file, which has fractions.
+      lacksUntilMs: v.fallback(v.number(), 0),
       isIntact: flag,
       memberIds: listOf(integer),
     }),
