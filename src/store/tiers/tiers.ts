@@ -267,8 +267,10 @@ export class Tiers {
     const wanted = maxCount - local.records.length;
     if (wanted <= 0 || log.minOffset === 0 || !isTiered(topic)) return local;
     const before = local.records.length === 0 ? Infinity : readLong(asBuffer(local.records[0]), 28);
+    // The objects of purged messages may be deleted during the search.
+    const fromMs = Math.max(beginMs, this.#options.retention.keep.purgedBeforeMs(topic) ?? beginMs);
     try {
-      const older = await this.#search(topic, key, wanted, beginMs, endMs, Math.min(before, log.minOffset));
+      const older = await this.#search(topic, key, wanted, fromMs, endMs, Math.min(before, log.minOffset));
       return { ...local, records: [...older, ...local.records] };
     } catch (error) {
       if (local.records.length === 0) throw error;
