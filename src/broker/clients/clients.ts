@@ -20,6 +20,7 @@ import type {
   MessageModel,
 } from "../../protocol/bodies/heartbeat.ts";
 import { consumerListRequest } from "../../protocol/headers/client.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
@@ -87,6 +88,8 @@ export interface OnlineGroup {
   queueOwners(topic?: string): readonly GroupMember[];
   /** Notes a pull or commit. Defined if another member with the same client id gets the queue's messages. */
   standbyOf(connectionId: number, topic: string, queueId: number): Standby | undefined;
+  /** Notes that a pull has skipped a message that another member wants. */
+  noteSkipped(connectionId: number, record: MessageRecord): void;
   /** Notes a pull that has to wait for a wider member. */
   noteBlocked(connectionId: number): void;
   /** See `fixed_owners.ts`. */
@@ -588,6 +591,10 @@ class ConsumerGroup implements OnlineGroup {
     const isShared = member !== undefined && this.#sharedIds.noteRead(member, topic, queueId) &&
       this.isGuarded;
     return isShared ? this.#sharedIds.standbyOf(connectionId, topic, queueId) : undefined;
+  }
+
+  noteSkipped(connectionId: number, record: MessageRecord): void {
+    if (!this.#sharedIds.reachesRival(connectionId, record)) this.#clients.skipped.add(this.name, record);
   }
 
   noteBlocked(connectionId: number): void {

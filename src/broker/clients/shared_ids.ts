@@ -9,6 +9,8 @@
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { consumerClientRequest } from "../../protocol/headers/admin_clients.ts";
+import { parseProperties } from "../../protocol/message/properties.ts";
+import type { MessageRecord } from "../../protocol/message/record.ts";
 import { RequestCode } from "../../protocol/request_code.ts";
 import { type Connection, formatAddress } from "../../remoting/connection.ts";
 import type { GroupSubscriptions } from "./group_subscriptions.ts";
@@ -106,6 +108,16 @@ export class SharedIds {
     return reader.rivals.some((rival, at) =>
       standsBy(reader, rival) && (at < place || !standsBy(rival, reader))
     );
+  }
+
+  /** Whether a process with the member's id reads the message's queue, and wants the message. */
+  reachesRival(connectionId: number, { topic, queueId, properties }: MessageRecord): boolean {
+    const { rivals = [] } = this.#readers.get(connectionId) ?? {};
+    return rivals.some(({ connection, readings }) => {
+      const reading = readings.get(topic)?.get(queueId);
+      return connection.id !== connectionId && reading !== undefined && this.#isActive(reading) &&
+        this.#subscriptions.of(connection.id)?.selects(topic, parseProperties(properties));
+    });
   }
 
   /** Of the queue's readers that want all that this one does: the widest, and then the first. */

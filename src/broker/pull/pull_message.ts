@@ -35,7 +35,7 @@ export interface PullOptions {
   store: ReadableQueues;
   topics: Pick<Topics, "get">;
   groups: Pick<Groups, "find" | "isReadForbidden">;
-  clients: Pick<Clients, "consumerGroup" | "wanted" | "skipped" | "hasGuard" | "isGuarded">;
+  clients: Pick<Clients, "consumerGroup" | "wanted" | "hasGuard" | "isGuarded">;
   /** A subscription that comes with the request. @throws ResponseError SUBSCRIPTION_PARSE_FAILED */
   parseSubscription: (
     topic: string,
@@ -349,12 +349,14 @@ class Pull implements HeldPull {
 
   #answer(config: TopicConfig, read: GetResult): void {
     const { consumerGroup, topic, queueId, queueOffset } = this.#header;
-    const { offsets, statistics, deletedTopics } = this.#options;
+    const { clients, offsets, statistics, deletedTopics } = this.#options;
     const kept = deletedTopics === undefined ? read : withoutDeletedRetries(topic, read, deletedTopics.ends);
-    const result =
-      this.#mixed?.select(kept, (record) => this.#options.clients.skipped.add(consumerGroup, record)) ?? kept;
+    const result = this.#mixed?.select(
+      kept,
+      (record) => clients.consumerGroup(consumerGroup)?.noteSkipped(this.connection.id, record),
+    ) ?? kept;
     if (this.#mixed?.isBlocked && result.nextBeginOffset <= queueOffset) {
-      this.#options.clients.consumerGroup(consumerGroup)?.noteBlocked(this.connection.id);
+      clients.consumerGroup(consumerGroup)?.noteBlocked(this.connection.id);
       return this.#answerAfterPause(config, () => queueOffset);
     }
     if (this.#options.rules.leavesOffset(result.status)) return this.#answerLacking(config, result);

@@ -2,7 +2,9 @@
 /** A group skips a message only if no current member wants it. */
 import assert from "node:assert/strict";
 import { hasOtherMembers } from "../../../../src/amqp/cluster/reads.ts";
+import { decodeBrokerHealth } from "../../../../src/protocol/bodies/broker_health.ts";
 import { DEPLOY_GUARD, RECONNECT_MS } from "../../../../src/protocol/deploy_guard.ts";
+import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
 import { brokerTest, type ConfiguredBroker } from "../../../harness/configured_broker.ts";
 import { bodyBytes, MemoryConnection } from "../../../harness/memory_connection.ts";
@@ -23,6 +25,12 @@ async function owner(...given: Parameters<typeof Member.join>): Promise<Member> 
   const member = await Member.join(...given);
   await member.rebalance();
   return member;
+}
+
+async function skippedCount(broker: ConfiguredBroker): Promise<number> {
+  await broker.pass(10_000, 10_000);
+  const health = decodeBrokerHealth(bodyBytes(await broker.ask({ code: RequestCode.GET_BROKER_HEALTH })));
+  return health.symptoms.find(({ kind }) => kind === "skipsWanted")?.count ?? 0;
 }
 
 const ORDERED = { order: true, orderByKey: true };
@@ -290,8 +298,10 @@ deployTest("processes with one client id that read different queues both consume
 
 deployTest("a process does not stand by for one that would skip its messages", async (broker) => {
   const [one, other] = [await owner(broker, "id", { T: "a" }), await owner(broker, "id", { T: "b" })];
+  for (const member of [one, other]) await member.pull();
   await send(broker, ["a1", "b2"]);
   assert.deepEqual([await one.pull(), await other.pull()], [["a1"], ["b2"]]);
+  assert.equal(await skippedCount(broker), 0);
 });
 
 deployTest("a process that was paused does not take back its queues at old offsets", async (broker) => {
@@ -315,6 +325,7 @@ for (const isPaused of [false, true]) {
       for (const member of [narrow, wide]) await member.heartbeat();
     }
     assert.deepEqual([...await narrow.pull(), ...await narrow.pull()], isPaused ? [] : ["a2"]);
+    assert.equal(await skippedCount(broker), isPaused ? 0 : 1);
   });
 }
 
