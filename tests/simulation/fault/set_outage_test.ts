@@ -13,7 +13,7 @@ import type { Machine } from "./set/machine.ts";
 import { outageSchedule } from "./set/schedule.ts";
 
 test("a set keeps its invariants in every outage, and heals", { timeout }, async () => {
-  const options = { file: "tests/simulation/fault/set_outage_test.ts", filter: "every outage", seeds: 30 };
+  const options = { file: "tests/simulation/fault/set_outage_test.ts", filter: "every outage", seeds: 90 };
   const totals = await eachSeed(options, outageSchedule);
   if (isCampaign) console.log(totals);
   else assert.ok(totals.eligibleElections > 0 && totals.lostRecords > 0);
