@@ -69,6 +69,13 @@ const FORMER_FAILURES = {
     "two sets,access control,sends,popping,latecomer,blame,catalog",
     37,
   ],
+  "delays that are longer than the log's life arrive": ["popping,days away,long delays", 1],
+  "a disk that another program fills costs a generated cluster no message": [
+    "cluster init,popping,crowded disks",
+    1,
+  ],
+  "a forced deletion spares timed messages": ["popping,crowded disks,forced deletion", 1],
+  "a rolling deploy skips no message that a member wants": ["two sets,deploys", 1],
 } as const;
 
 test("MQTT holds through restarts, freezes, partitions and elections", { timeout }, async () => {
