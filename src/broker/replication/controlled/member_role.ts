@@ -142,6 +142,13 @@ export class MemberRole {
   close(): void {
     this.leave("this broker is stopping");
     this.store.dispatchUnconfirmed();
+    try {
+      // A file may have been deleted since the last look at the disk.
+      const { lacksUntilMs } = this.store.diskHealth();
+      if (lacksUntilMs > this.note.lacksUntilMs) this.note.noteEarlyDeletion(lacksUntilMs);
+    } catch {
+      // A failing disk must not keep the member from stopping.
+    }
   }
 
   #beginAsMaster(options: MemberRoleOptions, elected: SetState): InSyncSet {
