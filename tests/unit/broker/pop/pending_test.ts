@@ -88,7 +88,11 @@ test("an export turns the leases of unordered pops into checkpoints, and leaves 
   const exporting = () =>
     exportPending({
       clock,
-      pop: { cursors, reviveLog: { appendCheckPoint: (one: object) => written.push(one) } },
+      pop: {
+        retryCarried() {},
+        cursors,
+        reviveLog: { appendCheckPoint: (one: object) => written.push(one) },
+      },
       offsets: { flush: () => events.push("flush offsets") },
       settings: () => ({ brokerName: "b", timerMaxDelayMs: 500 }),
     });
@@ -178,7 +182,7 @@ test("an export leaves out what is acknowledged or reset while it runs, and ends
     };
     const exporting = exportPending({
       clock: new ManualClock(),
-      pop: { cursors, reviveLog },
+      pop: { cursors, reviveLog, retryCarried() {} },
       offsets: { flush() {} },
       settings: () => ({}),
     });
