@@ -24,7 +24,8 @@ export type ContentOf<File extends { schema: v.GenericSchema }> = v.InferOutput<
 
 const integer = v.pipe(v.number(), v.safeInteger());
 const count = v.pipe(integer, v.minValue(0));
-const orZero = v.fallback(integer, 0);
+/** Times that come from files have fractions. */
+const orZero = v.fallback(v.number(), 0);
 const flag = v.fallback(v.boolean(), false);
 const text = v.fallback(v.string(), "");
 const optionalText = v.fallback(v.optional(v.string()), undefined);
@@ -160,8 +161,7 @@ export const OwnFiles = {
       bootId: optionalText,
       mayLackEnd: flag,
       masterEpoch: orZero,
-      // From the time of a file, which has fractions.
-      lacksUntilMs: v.fallback(v.number(), 0),
+      lacksUntilMs: orZero,
       isIntact: flag,
       memberIds: listOf(integer),
     }),
