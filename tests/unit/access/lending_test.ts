@@ -38,16 +38,16 @@ test("a waiver stops the signing for its own port and for the broker's features,
   }
 });
 
-test("the servers of gRPC, MQTT and JMS reach other brokers only through a lent client", () => {
+test("the servers of gRPC, MQTT and JMS reach other brokers only through a delegating client", () => {
   const ownRequests = filesWith(/remoting\/client\.ts|\baskBroker\b/).filter((file) =>
     /^(grpc|mqtt|amqp)\//.test(file)
   );
-  // These ask for the addresses of gRPC ports, and for nothing that a client names.
-  assert.deepEqual(ownRequests, ["grpc/backend.ts", "grpc/topic_routes.ts"]);
+  // It asks for the addresses of gRPC ports, and for nothing that a client names.
+  assert.deepEqual(ownRequests, ["grpc/backend.ts"]);
   assert.deepEqual(filesWith(/\bmaySign\b/), ["access/lending.ts", "remoting/client.ts"]);
 });
 
-test("a lent client signs only while access control is open and vouches for its port", async () => {
+test("a delegating client signs only while access control is open and vouches for its port", async () => {
   const signers: (string | undefined)[] = [];
   const dispatch = new Dispatch(
     new Map([[1, ({ fields }) => (signers.push(fields?.AccessKey), { code: 0 })]]),

@@ -37,7 +37,9 @@ function newMaster(knownSlaves: string[] = []) {
   const ask = (code: number, fields: Fields, field: string, connection?: object) => {
     let answer: { fields?: Fields } | undefined;
     const respond = (given) => void (given !== LATER && (answer = given));
-    void Promise.resolve(handlers.get(code)!({ fields, respond, release() {}, connection })).then(respond);
+    void Promise.resolve(
+      handlers.get(code)!({ command: { code }, fields, respond, release() {}, connection }),
+    ).then(respond);
     return async (afterMs = 0) => {
       await turns(1);
       clock.advance(afterMs);

@@ -59,6 +59,7 @@ function opened(t: TestContext, given: Given = {}) {
     confirmedOffset: 80,
     writtenOffset: 100,
     maxPhysicalOffset: 100,
+    copyIntoReserveWhile() {},
     holders: { add: (holder: { firstNeededOffset: never }) => hook("deletion")(holder.firstNeededOffset) },
     onQueueRestart: hook("restart"),
     topics: () => [],

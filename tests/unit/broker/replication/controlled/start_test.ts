@@ -84,6 +84,7 @@ async function started(t: TestContext, given = {}) {
     };
     const store = {
       ...newStore(),
+      copyIntoReserveWhile() {},
       holders: { add() {} },
       topics: () => [],
       onQueueRestart() {},

@@ -21,7 +21,12 @@ test("a slave does not confirm a version whose users it failed to copy", async (
       return { code: 0, body: null, fields: { tablesEpoch: "1", tablesVersion } };
     },
   };
-  const following = { isFollowing: true, hasCaughtUp: true, master: { client, address: "master:10911" } };
+  const following = {
+    isFollowing: true,
+    hasCaughtUp: true,
+    state: {},
+    master: { client, address: "master:10911" },
+  };
   let roundCount = 0;
   const copyUsers = async () => {
     events.push(++roundCount === 2 ? "failed" : "copied");
@@ -64,7 +69,12 @@ function newCopy() {
       return offer.promise;
     },
   };
-  const following = { isFollowing: true, hasCaughtUp: true, master: { client, address: "master:1" } };
+  const following = {
+    isFollowing: true,
+    hasCaughtUp: true,
+    state: {},
+    master: { client, address: "master:1" },
+  };
   const stepOf = (what: string, kind: string, isRequired = false) => ({
     what,
     kind,

@@ -53,7 +53,7 @@ function newFeed() {
   const ask = (code: number, fields: Record<string, string> = {}) => {
     let answer: Answer | undefined;
     const respond = (given: unknown) => void (given !== LATER && (answer = given as Answer));
-    const request = { fields, respond, release() {}, connection: { onClose() {} } };
+    const request = { command: { code }, fields, respond, release() {}, connection: { onClose() {} } };
     void Promise.try(() => handlers.get(code)!(request)).then(respond, respond);
     return async (afterMs = 0) => (await turns(1), clock.advance(afterMs), await turns(1), answer);
   };

@@ -34,7 +34,12 @@ async function restingSlave() {
     },
   });
   const users = step("users", "table");
-  const following = { isFollowing: true, hasCaughtUp: true, master: { client, address: "master:10911" } };
+  const following = {
+    isFollowing: true,
+    hasCaughtUp: true,
+    state: {},
+    master: { client, address: "master:10911" },
+  };
   new TableCopy({
     clock,
     memberId: 2,
