@@ -156,6 +156,35 @@ describe("rmq topic", () => {
       /overtake the backlog of pulling\?/,
     );
     await rmq.ok("topic", "update", "keyed", "--queues", "4", "--yes");
+    await rmq.ok("topic", "update", "keyed", "--queues", "4");
+    await rmq.ok("topic", "create", "keyed", "--queues", "4", "--type", "FIFO", "--replace");
+    await rmq.ok("admin", "updateTopic", "-c", "DefaultCluster", "-t", "keyed", "-r", "5", "-w", "5");
+  });
+
+  test("update of a FIFO topic asks about a popping group only if it keeps the order", async () => {
+    await rmq.ok("topic", "create", "lines", "--queues", "3", "--type", "FIFO");
+    await rmq.ok("message", "send", "lines", "first");
+    const [concurrent, ordered] = ["concurrent", "ordered"].map((group) =>
+      new SimpleConsumer({
+        nameServers: rmq.nameServers,
+        group,
+        subscriptions: { lines: "*" },
+        from: "first",
+        orderly: group === "ordered",
+      })
+    );
+    try {
+      for (const group of ["concurrent", "ordered"]) await rmq.ok("group", "create", group);
+      await concurrent[Symbol.asyncIterator]().next();
+      await rmq.ok("topic", "update", "lines", "--write-queues", "2");
+      await ordered[Symbol.asyncIterator]().next();
+      assert.match(
+        await rmq.fails("topic", "update", "lines", "--write-queues", "1"),
+        /backlog of ordered\?/,
+      );
+    } finally {
+      await Promise.all([concurrent.stop(), ordered.stop()]);
+    }
   });
 
   test("list shows user topics by pattern, all with --all, names with --quiet", async () => {
