@@ -88,8 +88,11 @@ export async function membershipOf(
     for (const connection of online?.connections ?? []) {
       // A process that stands by for another with its id gets a row of its own.
       const key = `${connection.idle === "sharedId" ? ++standbyCount : 0} ${connection.clientId}`;
-      const known = members.get(key)?.brokers.filter((name) => name !== broker.name) ?? [];
-      members.set(key, { ...connection, brokers: [...known, broker.name] });
+      const earlier = members.get(key);
+      const known = earlier?.brokers.filter((name) => name !== broker.name) ?? [];
+      // A member with fixed queues may work at one broker only.
+      const worksElsewhere = connection.idle !== undefined && known.length > 0 && earlier?.idle === undefined;
+      members.set(key, { ...worksElsewhere ? earlier! : connection, brokers: [...known, broker.name] });
     }
   }
   return {

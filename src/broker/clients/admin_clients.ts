@@ -37,7 +37,7 @@ import type { Topics } from "../topics/topics.ts";
 import type { GroupMember, OnlineGroup } from "./clients.ts";
 
 /** A consumer group that is online. */
-export interface OnlineConsumers extends Partial<Pick<OnlineGroup, "wanted" | "idleMembers">> {
+export interface OnlineConsumers extends Partial<Pick<OnlineGroup, "wanted" | "idleMembers" | "isGuarded">> {
   readonly consumeType: string;
   readonly messageModel: string;
   readonly consumeFromWhere: string;
@@ -84,11 +84,15 @@ function consumerConnections({ clients }: AdminClientsOptions, request: Request)
     );
   }
   const { members, consumeType, messageModel, consumeFromWhere } = group;
+  const differing = group.wanted?.isMixed ? group.wanted : undefined;
   const subscriptions = new Map(
-    [...group.subscriptions].map(([topic, data]) => [topic, subscriptionDataToJson(data)]),
+    [...group.subscriptions].map(([topic, latest]) => {
+      // The latest subscription may be that of an idle member.
+      const widest = group.isGuarded ? differing?.widestOf(topic) : undefined;
+      return [topic, subscriptionDataToJson(widest ?? latest)];
+    }),
   );
   const idle = group.idleMembers?.();
-  const differing = group.wanted?.isMixed ? group.wanted : undefined;
   const connections = members.map((member) => ({
     ...connectionOf(member),
     subscribes: differing?.of(member.connection.id)?.text.slice(0, MAX_SUBSCRIBES_LENGTH),

@@ -617,7 +617,9 @@ class ConsumerGroup implements OnlineGroup {
     for (const member of this.members) {
       const pops = this.consumeType === "CONSUME_POP" || member.connection.protocol !== undefined ||
         isProxyId(member.clientId);
-      if (!pops && !owners.has(member) && !this.#fixedOwners?.has(member)) idle.set(member, "narrower");
+      if (pops || owners.has(member)) continue;
+      const hasFixedQueues = this.#sharedIds.readsLongAfter(member.connection.id, this.wanted.mixedSinceMs!);
+      if (!hasFixedQueues) idle.set(member, "narrower");
     }
     for (const member of this.duplicates()) idle.set(member, "sharedId");
     return idle;

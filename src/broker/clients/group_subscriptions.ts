@@ -10,6 +10,7 @@ import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import type { SubscriptionData } from "../../protocol/bodies/subscription_data.ts";
 import { MAX_FILTERS, RECONNECT_MS } from "../../protocol/deploy_guard.ts";
+import { covers } from "../filter/coverage.ts";
 import { Subscription } from "../filter/subscription.ts";
 import { SubscriptionSet } from "./subscription_set.ts";
 
@@ -80,6 +81,12 @@ export class GroupSubscriptions {
   filterOf(connectionId: number, topic: string): Subscription | undefined {
     const isAgreed = (this.#topics.get(topic)?.filters.length ?? 0) <= 1;
     return this.of(connectionId)?.of(topic)[0] ?? (isAgreed ? this.latest.get(topic) : undefined);
+  }
+
+  /** A connected member's filter that includes those of all the others, if there is one. */
+  widestOf(topic: string): Subscription | undefined {
+    const filters = this.connectedSets.flatMap((set) => set.of(topic));
+    return filters.find((wide) => filters.every((other) => covers(wide, other)));
   }
 
   /** Whether the filters that the group has had since a message was stored disagree about it. */

@@ -120,6 +120,13 @@ export class SharedIds {
     });
   }
 
+  /** Whether the member still reads a queue, too long after `sinceMs` for that to be the end of an earlier pull. */
+  readsLongAfter(connectionId: number, sinceMs: number): boolean {
+    const byTopic = [...this.#readers.get(connectionId)?.readings.values() ?? []];
+    return byTopic.flatMap((queues) => [...queues.values()])
+      .some((reading) => this.#isActive(reading) && reading.activeMs - sinceMs >= INACTIVE_MS);
+  }
+
   /** Of the queue's readers that want all that this one does: the widest, and then the first. */
   #servedFor(reader: Reader, topic: string, queueId: number): Reader {
     const own = this.#subscriptions.of(reader.connection.id);

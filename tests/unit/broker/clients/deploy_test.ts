@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { hasOtherMembers } from "../../../../src/amqp/cluster/reads.ts";
 import { decodeBrokerHealth } from "../../../../src/protocol/bodies/broker_health.ts";
+import { decodeConsumerConnection } from "../../../../src/protocol/bodies/client_connections.ts";
 import { DEPLOY_GUARD, RECONNECT_MS } from "../../../../src/protocol/deploy_guard.ts";
 import { RequestCode } from "../../../../src/protocol/request_code.ts";
 import { ResponseCode } from "../../../../src/protocol/response_code.ts";
@@ -341,3 +342,34 @@ deployTest(
     assert.ok(await hasOtherMembers([{ address: "broker", timeoutMs: 0, peer: { request } }], "G", "jms"));
   },
 );
+
+async function shownGroup(member: Member) {
+  return decodeConsumerConnection(bodyBytes(await member.ask(RequestCode.GET_CONSUMER_CONNECTION_LIST, {})));
+}
+
+deployTest("a group is shown with its widest filter, not an idle member's", async (broker) => {
+  const narrow = await owner(broker, "old", { T: "a" });
+  const wide = await owner(broker, "new", { T: "a||b" });
+  const shown = async () => (await shownGroup(narrow)).subscriptions.get("T")?.subString;
+  assert.equal(await shown(), "a||b");
+  await wide.leave();
+  assert.equal(await shown(), "a");
+});
+
+deployTest("a narrower member is not shown as idle while it reads fixed queues", async (broker) => {
+  const [fixed, yielding] = [
+    await owner(broker, "fixed", { T: "a" }),
+    await owner(broker, "yielding", { T: "a" }),
+  ];
+  const wide = await Member.join(broker, "new", { T: "a||b" });
+  const idleIds = async () =>
+    (await shownGroup(wide)).connections.filter(({ idle }) => idle).map(({ clientId }) => clientId).sort();
+  await broker.pass(20_000, 10_000);
+  await yielding.pull();
+  await broker.pass(20_000, 10_000);
+  await send(broker, ["a1"]);
+  assert.deepEqual(await fixed.pull(), ["a1"]);
+  assert.deepEqual(await idleIds(), ["yielding"]);
+  await broker.pass(40_000, 10_000);
+  assert.deepEqual(await idleIds(), ["fixed", "yielding"]);
+});
