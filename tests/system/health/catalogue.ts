@@ -70,8 +70,7 @@ export function fault(
     Site.with(async (site) => {
       let before!: Scrape;
       await run(site, async () => {
-        await problems(site);
-        await sparingly(async () => !isInTransit(before = await scrape(site.targets, site.access.timeoutMs)));
+        before = await healthyScrape(site);
       });
 
       const found = await problems(site, ...codes);
@@ -87,10 +86,22 @@ export function fault(
         assert.fail(`wanted one card with ${cause}, found ${JSON.stringify(cards.map(textOf))}`)
       );
 
-      const fires = async () =>
-        assertAlert(site.directory, before, await scrape(site.targets, site.access.timeoutMs), alert);
-      await sparingly(() => fires().then(() => true, () => false)).catch(fires);
+      await untilAlert(site, before, alert);
     }));
+}
+
+/** Waits until the cluster is healthy, and returns its metrics. */
+export async function healthyScrape(site: Site): Promise<Scrape> {
+  await problems(site);
+  let series!: Scrape;
+  await sparingly(async () => !isInTransit(series = await scrape(site.targets, site.access.timeoutMs)));
+  return series;
+}
+
+export async function untilAlert(site: Site, before: Scrape, alert: string): Promise<void> {
+  const fires = async () =>
+    assertAlert(site.directory, before, await scrape(site.targets, site.access.timeoutMs), alert);
+  await sparingly(() => fires().then(() => true, () => false)).catch(fires);
 }
 
 /** A slave connects, a broker registers and a controller's metrics follow a moment after a start. */
