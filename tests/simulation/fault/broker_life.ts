@@ -213,7 +213,7 @@ export class BrokerLife {
       const seen = this.#seen.get(name);
       for (const record of await this.#read(topic, queueId)) {
         const id = idOf(record);
-        if (record.physicalOffset < this.#highestMinOffset) continue;
+        if (record.physicalOffset < this.#highestMinOffset || this.#isOfDeletedTopic(record)) continue;
         assert.equal(
           seen?.get(record.queueOffset)?.id,
           id,
@@ -363,6 +363,7 @@ export class BrokerLife {
     assert.ok(!this.#lost.has(id), `${name}: message ${id} was lost, and is back`);
     if (record.topic === RETRY_TOPIC) {
       assert.ok(this.#wasGivenBack.has(id), `message ${id} was redelivered but never sent back`);
+      assert.ok(!this.#isOfDeletedTopic(record), `message ${id} was redelivered after its topic's deletion`);
       this.#cameBack.add(id);
     } else {
       assert.deepEqual([record.topic, record.queueId], [message.topic, message.queueId]);
@@ -529,6 +530,10 @@ export class BrokerLife {
   /** No guarantee covers expired messages or deleted topics. */
   #isExempt({ topic, acknowledged }: Message): boolean {
     return this.#gone.has(topic) || acknowledged!.physicalOffset < this.#highestMinOffset;
+  }
+
+  #isOfDeletedTopic(record: MessageRecord): boolean {
+    return this.#gone.has(this.#messages.get(idOf(record))?.topic ?? "");
   }
 
   // Checks
@@ -719,6 +724,11 @@ export class BrokerLife {
     let tries = 100;
     for (let next = await this.#firstOffset(topic, queueId); next < end;) {
       const response = await this.#must(pullRequest(topic, queueId, next));
+      if (topic === RETRY_TOPIC && ["FOUND", "NO_MATCHED_MESSAGE"].includes(response.remark ?? "")) {
+        records.push(...await this.#retriesCoveredBy(response, next));
+        next = Number(response.fields!.nextBeginOffset);
+        continue;
+      }
       // Its log file was just deleted; the queue is trimmed shortly afterwards.
       const isGoing = response.code === ResponseCode.PULL_RETRY_IMMEDIATELY ||
         response.code === ResponseCode.PULL_OFFSET_MOVED;
@@ -733,6 +743,40 @@ export class BrokerLife {
       next = Number(response.fields!.nextBeginOffset);
     }
     return records;
+  }
+
+  /** The stored retries that a pull returned or passed over. It passes over exactly those of deleted topics. */
+  async #retriesCoveredBy(pull: Response, from: number): Promise<MessageRecord[]> {
+    const pulled = pull.code === ResponseCode.SUCCESS ? messagesIn(pull) : [];
+    const end = Number(pull.fields!.nextBeginOffset);
+    assert.ok(end > from, `${RETRY_TOPIC}: a pull stays at ${from}`);
+    const records: MessageRecord[] = [];
+    for (let offset = from; offset < end; offset++) {
+      const returned = pulled.find(({ queueOffset }) => queueOffset === offset);
+      const record = returned ?? await this.#storedRetry(offset);
+      if (record === undefined) continue;
+      records.push(record);
+      const id = idOf(record);
+      // A deletion that got no response may or may not have taken effect.
+      if (this.#messages.get(id)?.topic === this.#deleting) continue;
+      const what = `the retry of message ${id} is ${returned ? "returned" : "passed over"}`;
+      assert.equal(returned === undefined, this.#isOfDeletedTopic(record), what);
+    }
+    assert.deepEqual(records.filter((record) => pulled.includes(record)), pulled);
+    return records;
+  }
+
+  /** Reads a retry through its queue entry. @returns undefined if its log file has expired */
+  async #storedRetry(queueOffset: number): Promise<MessageRecord | undefined> {
+    const fields = { topic: RETRY_TOPIC, queueId: "0", index: String(queueOffset), count: "1" };
+    const { body } = await this.#must({ code: RequestCode.QUERY_CONSUME_QUEUE, fields });
+    const { minQueueIndex, queueData } = jsonOf(body);
+    if (queueOffset < minQueueIndex) return undefined;
+    const [{ physicOffset }] = queueData;
+    const record = await this.#view(physicOffset, queueOffset);
+    const hasExpired = physicOffset < (await this.#runtimeInfo()).commitLogMinOffset;
+    assert.ok(record !== undefined || hasExpired, `${RETRY_TOPIC}/0/${queueOffset} has no record`);
+    return record;
   }
 
   /** The message at a physical offset. In a batch, the queue offset selects it. */
