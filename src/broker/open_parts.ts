@@ -6,7 +6,8 @@ import { type Network, ProtectedNetwork } from "./replication/log_shipping/mod.t
 import { openBrokerAccess } from "./access.ts";
 import type { LiveConfig } from "./admin/admin_config.ts";
 import { Catalog } from "./catalog/catalog.ts";
-import { sharePopStarts } from "./catalog/pop_starts.ts";
+import { ListedReaders } from "./catalog/listed_readers.ts";
+import { shareTopicGroups } from "./catalog/topic_groups.ts";
 import { noteStartSinceRestore, SetReplica } from "./catalog/set_replica.ts";
 import { openClients } from "./clients/open.ts";
 import { Leftovers } from "./copies/leftovers.ts";
@@ -94,6 +95,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   const catalogCopy = settings().catalogSet === undefined
     ? undefined
     : new SetReplica(context, { ...access, topics, groups }, options.keptUsers);
+  keep.others = new ListedReaders(catalogCopy?.tables);
   noteStartSinceRestore(context);
   const accessCopySteps = catalogCopy ? [catalogCopy.copyStep] : access.accessCopySteps;
   const takeUsers = async (slave: AskedSlave) => {
@@ -236,7 +238,15 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
   if (catalog !== undefined && !context.isSlave) {
     const intervalMs = settings().cleanIntervalMs;
     onStop(
-      sharePopStarts({ clock, intervalMs, topics, offsets, cursors: pop.cursors, shared: catalog.shared }),
+      shareTopicGroups({
+        clock,
+        intervalMs,
+        topics,
+        offsets,
+        cursors: pop.cursors,
+        keep,
+        shared: catalog.shared,
+      }),
     );
   }
 
@@ -334,6 +344,7 @@ export async function openParts(context: BrokerContext, options: PartsOptions) {
     configBlackList,
     space: (path: string) => files.space(path),
     retentions,
+    keep,
     clients,
     locks,
     filters,

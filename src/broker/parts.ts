@@ -43,6 +43,7 @@ import type { PopConsumption } from "./pop/consumption.ts";
 import type { ColdReads } from "./pull/cold_reads.ts";
 import type { PullHold } from "./pull/pull_hold.ts";
 import type { ReadRules } from "./pull/read_rules.ts";
+import type { Keep } from "./retention/keep.ts";
 import type { DelayDelivery } from "./schedule/delay_delivery.ts";
 import type { Timers } from "./schedule/timers.ts";
 import type { PutTimes } from "./stats/put_times.ts";
@@ -78,6 +79,7 @@ export interface BrokerParts extends
   /** Set with `catalogSet`. */
   catalog?: Pick<Catalog, "shared" | "firstSends"> | undefined;
   retentions: RetentionRules;
+  keep: Keep;
   offsets: ConsumerOffsets;
   resets: OffsetResets;
   deletedTopics: DeletedTopics;

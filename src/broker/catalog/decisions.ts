@@ -126,7 +126,7 @@ export async function prepare(
       const keepers = decision.onAllSets ? [] : await sets.all();
       return deciding(() => {
         for (const group of decision.groups) dropGroup(draft, set, group, keepers);
-        if (decision.onAllSets) dropPopStarts(draft, tree, new Set(decision.groups));
+        if (decision.onAllSets) dropFromTopics(draft, tree, new Set(decision.groups));
       });
     }
     case "dropSet": {
@@ -192,7 +192,11 @@ function putTopic(draft: Draft, { topic, queues, changes, held }: TopicPut): voi
   draft.set(topicKey(topic), {
     id: row?.id ?? randomId(),
     attributes: [...attributes],
-    sets: isListed ? sets.map((one) => one.set === queues.set ? queues : one) : [...sets, queues],
+    sets: isListed
+      ? sets.map((one) =>
+        one.set === queues.set ? { ...queues, readers: queues.readers ?? one.readers } : one
+      )
+      : [...sets, queues],
     joinedSets: row?.joinedSets,
   });
 }
@@ -257,14 +261,15 @@ function dropGroup(draft: Draft, set: string, group: string, keepers: readonly s
   );
 }
 
-/** A set that is down can't withdraw its own, and a new group of the same name would inherit them. */
-function dropPopStarts(draft: Draft, tree: RowTree, groups: ReadonlySet<string>): void {
+/** A set that is down can't withdraw its entries, and a new group of the same name would inherit them. */
+function dropFromTopics(draft: Draft, tree: RowTree, groups: ReadonlySet<string>): void {
   for (const { key, text } of tree.values()) {
-    if (!parseKey(key).isTopic || !text.includes('"popStarts"')) continue;
+    if (!parseKey(key).isTopic || !/"(popStarts|readers)"/.test(text)) continue;
     const row = parseRow<TopicRow>(text)!;
     const sets = row.sets.map((one) => ({
       ...one,
       popStarts: one.popStarts?.filter(([group]) => !groups.has(group)),
+      readers: one.readers?.filter(([group]) => !groups.has(group)),
     }));
     draft.set(key, { ...row, sets });
   }

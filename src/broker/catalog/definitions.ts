@@ -11,10 +11,15 @@ export interface SetQueues
   extends Omit<TopicConfig, "topicName" | "attributes" | "catalogId" | "closedPerm"> {
   readonly set: string;
   /** Since 0.4.0. Lets other sets start these groups while this one is down. */
-  readonly popStarts?: readonly PopStart[] | undefined;
+  readonly popStarts?: readonly GroupSince[] | undefined;
+  /** Since 0.4.0. The groups for which the set keeps the topic until it is consumed, and when it first listed each. */
+  readonly readers?: readonly GroupSince[] | undefined;
 }
 
-export type PopStart = readonly [group: string, startMs: number];
+export type GroupSince = readonly [group: string, sinceMs: number];
+
+/** Bounds a topic's row. The oldest groups are listed. */
+export const MAX_GROUPS_PER_TOPIC = 1000;
 
 export interface TopicRow {
   /** Random, so that a set can tell a recreated topic from the one whose messages it has. */

@@ -13,7 +13,15 @@ import type { SharedGroups } from "../groups/admin_group.ts";
 import type { SharedTopics } from "../topics/admin_topic.ts";
 import { closedError } from "../topics/topics.ts";
 import type { Decision, DefinitionChange, Origin, TopicPut } from "./decisions.ts";
-import { effectiveChanges, groupKey, maySpread, type PopStart, queuesOf, topicKey } from "./definitions.ts";
+import {
+  effectiveChanges,
+  groupKey,
+  type GroupSince,
+  MAX_GROUPS_PER_TOPIC,
+  maySpread,
+  queuesOf,
+  topicKey,
+} from "./definitions.ts";
 import type { SetTables } from "./set_tables.ts";
 
 const ENLISTED_PER_REQUEST = 1000;
@@ -151,16 +159,31 @@ export class SharedDefinitions implements SharedTopics, SharedGroups {
     }
   }
 
-  /** Updates `SetQueues.popStarts` of a topic that other sets have too. A home of 0.3.0 stores them unawares. */
-  async putPopStarts(topic: string, popStarts: readonly PopStart[]): Promise<void> {
+  /**
+   * Updates `SetQueues.readers`, and the `popStarts` of a topic that other sets have too, or is kept for its readers.
+   * A home of 0.3.0 stores them unawares.
+   */
+  async putTopicGroups(
+    topic: string,
+    popStarts: readonly GroupSince[],
+    readerNames: readonly string[],
+    nowMs: number,
+  ): Promise<void> {
     const config = this.#tables.topics.get(topic);
     if (config?.catalogId === undefined || config.closedPerm !== undefined || !this.decidesTopic(topic)) {
       return;
     }
     const sets = this.#tables.topicRow(topic)?.sets ?? [];
     const own = sets.find(({ set }) => set === this.#tables.set);
-    if (own === undefined || sets.length === 1 || isDeepStrictEqual(own.popStarts ?? [], popStarts)) return;
-    const put = { ...this.#putOf(config, new Map()), queues: { ...own, popStarts } };
+    if (own === undefined) return;
+    const listed = new Map(own.readers);
+    const readers = readerNames.map((group): GroupSince => [group, listed.get(group) ?? nowMs])
+      .sort(([, oneMs], [, otherMs]) => oneMs - otherMs).slice(0, MAX_GROUPS_PER_TOPIC);
+    const needsStarts = sets.length > 1 || readers.length > 0;
+    const hasNewStarts = needsStarts && !isDeepStrictEqual(own.popStarts ?? [], popStarts);
+    if (!hasNewStarts && isDeepStrictEqual(own.readers ?? [], readers)) return;
+    const queues = { ...own, popStarts, ...(readers.length > 0 || listed.size > 0) && { readers } };
+    const put = { ...this.#putOf(config, new Map()), queues };
     await this.#ask(undefined, { action: "putTopics", topics: [put] });
   }
 

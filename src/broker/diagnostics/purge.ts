@@ -120,7 +120,7 @@ function openLetterCount({ decisions }: Diagnostics, topic: string, ranges: read
 
 /** @throws ResponseError */
 export async function deleteOffsets(
-  { offsets, clients }: Diagnostics,
+  { offsets, clients, keep }: Diagnostics,
   { consumerGroup: group, topic }: { consumerGroup: string; topic: string },
   peer: string,
 ): Promise<DeletedOffsets> {
@@ -132,8 +132,9 @@ export async function deleteOffsets(
   }
   const names = offsets.groupsOf(topic).filter((name) => groupOfName(name) === group);
   for (const name of names) offsets.removeTopicOf(name, topic);
-  if (names.length > 0) {
+  const hadOffsets = keep.others?.release(topic, group) || names.length > 0;
+  if (hadOffsets) {
     logger.info("{peer} has deleted the offsets of {group} in {topic}", { peer, group, topic });
   }
-  return { hadOffsets: names.length > 0 };
+  return { hadOffsets };
 }

@@ -10,6 +10,7 @@ import type { Groups } from "../groups/groups.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { StartQuery } from "../offsets/offset_requests.ts";
 import { firstSince } from "../queue_records.ts";
+import type { Keep } from "../retention/keep.ts";
 import type { Topics } from "../topics/topics.ts";
 
 export interface PullStartsParts {
@@ -17,6 +18,7 @@ export interface PullStartsParts {
   readonly store: MessageStore;
   readonly topics: Pick<Topics, "mappings" | "has">;
   readonly groups: Pick<Groups, "get">;
+  readonly keep: Pick<Keep, "others">;
   readonly clients: Pick<Clients, "consumerGroup">;
   readonly offsets: Pick<ConsumerOffsets, "queuesOf" | "commit">;
 }
@@ -35,7 +37,7 @@ export class PullStarts {
     { group, topic, queueId, connectionId }: StartQuery,
     usual: number | undefined,
   ): number | undefined {
-    const { clock, store, topics, groups, clients, offsets } = this.#parts;
+    const { clock, store, topics, groups, clients, offsets, keep } = this.#parts;
     // The offsets of a static topic span several brokers.
     if (isRetryTopic(topic) || !topics.has(topic) || topics.mappings.get(topic) !== undefined) return usual;
     const online = clients.consumerGroup(group);
@@ -45,6 +47,12 @@ export class PullStarts {
     }
     const isEmpty = store.minOffset(topic, queueId) >= store.maxOffset(topic, queueId);
     if (isEmpty || online?.consumeFromWhere === "CONSUME_FROM_FIRST_OFFSET") return usual;
+    // The group has read the topic on another set since before this queue's messages, which were kept for it.
+    const elsewhereMs = keep.others?.of(topic).get(group);
+    const minOffset = store.minOffset(topic, queueId);
+    if (elsewhereMs !== undefined && firstSince(store, topic, queueId, elsewhereMs) <= minOffset) {
+      return minOffset;
+    }
     // Only the client knows its time, which moves with each restart: an old group must not use it in an added queue.
     if (online?.consumeFromWhere === "CONSUME_FROM_TIMESTAMP") {
       return subscribed !== undefined && this.#newTopics.has(subscribed) ? undefined : usual;
@@ -55,7 +63,12 @@ export class PullStarts {
     const startsAtEnd = online?.hasConnection(connectionId) && (!online.isActive || subscribed?.isAdded);
     if (usual !== undefined || subscribed === undefined || !startsAtEnd) return usual;
     // During a deploy, a queue may get its first owner long after the group has subscribed.
-    const offset = firstSince(store, topic, queueId, subscribed.sinceMs + 1);
+    const offset = firstSince(
+      store,
+      topic,
+      queueId,
+      Math.min(subscribed.sinceMs + 1, elsewhereMs ?? Infinity),
+    );
     offsets.commit(group, topic, queueId, offset);
     return offset;
   }

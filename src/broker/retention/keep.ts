@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Tells the store which messages have yet to be consumed. It uses only what slaves have too: the tables of topics,
- * groups and offsets, and the decisions about dead letters. Stale offsets or decisions only keep more.
+ * groups and offsets, the catalog, and the decisions about dead letters. Stale offsets or decisions only keep more.
  */
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import type { TopicConfig } from "../../protocol/bodies/topic_config.ts";
@@ -38,9 +38,22 @@ export interface KeepSources {
   };
 }
 
+/** The groups that read a kept topic on other sets. */
+export interface OtherReaders {
+  /** The groups, each with the earliest time at which a set has listed it. */
+  of(topic: string): ReadonlyMap<string, number>;
+  /**
+   * Stops counting a group on this set. That needs neither the sets that list it nor the catalog's home.
+   * @returns whether it was counted @throws ResponseError if the write fails
+   */
+  release(topic: string, group: string): boolean;
+}
+
 export class Keep implements KeepRules {
   /** The queue offset of the first dead letter that is neither resent nor dropped. */
   firstOpenLetter = (_topic: string, _queueId: number) => 0;
+  /** Set once the catalog is open. Until then, no message counts as consumed. */
+  others: OtherReaders | undefined;
   readonly #sources: KeepSources;
   #marked: { readonly version: object; readonly topics: readonly string[] } | undefined;
   #copies: { readonly inputs: readonly unknown[]; readonly topics: ReadonlySet<string> } | undefined;
@@ -66,20 +79,27 @@ export class Keep implements KeepRules {
   }
 
   firstUnconsumed(topic: string, queueId: number): number {
+    if (this.others === undefined) return 0;
     return this.readersOf(topic)
       .reduce((first, reader) => Math.min(first, this.offsetOf(reader, topic, queueId)), Infinity);
   }
 
   /** The names under which offsets hold the topic's messages, or `NO_READER`. A mirror alone consumes nothing. */
   readersOf(topic: string): string[] {
-    const { offsets, groups } = this.#sources;
-    const readers = offsets.groupsOf(topic).filter((name) =>
-      isServiceReader(name) || (!isSystemGroup(name) && groups.has(groupOfName(name)))
-    );
+    const readers = this.#ownReadersOf(topic);
+    const ownGroups = new Set(readers.map(groupOfName));
+    for (const group of this.others?.of(topic).keys() ?? []) if (!ownGroups.has(group)) readers.push(group);
     const owners = isRetryTopic(topic) ? this.#ownersOf(topic) : [];
     // A group may have no offset in its retry topic before its first read, or after a failover.
     if (!readers.some((name) => owners.includes(groupOfName(name)))) readers.push(...owners);
     return isDlqTopic(topic) || readers.every(isMirrorReader) ? [...readers, NO_READER] : readers;
+  }
+
+  /** The groups with offsets in a kept topic, sorted. Its other sets keep it for them too. */
+  ownGroupsOf(topic: string): string[] {
+    if (!this.keeps(topic)) return [];
+    const names = this.#ownReadersOf(topic).filter((name) => !isServiceReader(name));
+    return [...new Set(names.map(groupOfName))].sort();
   }
 
   /** A reader needs all of a queue in which it has no offset. */
@@ -96,6 +116,13 @@ export class Keep implements KeepRules {
 
   purgedBeforeMs(topic: string): number | undefined {
     return this.#sources.topics.table.get(topic)?.purgedBeforeMs;
+  }
+
+  #ownReadersOf(topic: string): string[] {
+    const { offsets, groups } = this.#sources;
+    return offsets.groupsOf(topic).filter((name) =>
+      isServiceReader(name) || (!isSystemGroup(name) && groups.has(groupOfName(name)))
+    );
   }
 
   #ownersOf(retryTopic: string): string[] {

@@ -162,8 +162,14 @@ export class Topics {
   update(...requested: readonly TopicConfig[]): void {
     const changed: TopicConfig[] = [];
     for (
-      const { catalogId: _id, closedPerm: _perm, wantedReadQueueNums: _count, purgedBeforeMs: _ms, ...wanted }
-        of requested
+      const {
+        catalogId: _id,
+        closedPerm: _perm,
+        wantedReadQueueNums: _count,
+        purgedBeforeMs: _ms,
+        releasedReaders: _readers,
+        ...wanted
+      } of requested
     ) {
       const current = this.#table.get(wanted.topicName);
       const attributes = alterAttributes(TOPIC_ATTRIBUTES, current?.attributes, wanted.attributes);
@@ -446,6 +452,7 @@ function isSame(a: TopicConfig, b: TopicConfig): boolean {
     a.topicFilterType === b.topicFilterType && a.topicSysFlag === b.topicSysFlag && a.order === b.order &&
     a.wantedReadQueueNums === b.wantedReadQueueNums &&
     a.catalogId === b.catalogId && a.closedPerm === b.closedPerm && a.purgedBeforeMs === b.purgedBeforeMs &&
+    a.releasedReaders?.join() === b.releasedReaders?.join() &&
     a.attributes.size === b.attributes.size &&
     [...a.attributes].every(([name, value]) => b.attributes.get(name) === value);
 }

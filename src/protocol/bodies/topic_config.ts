@@ -23,6 +23,8 @@ export interface TopicConfig {
   readonly wantedReadQueueNums?: number;
   /** Only in rmq: the set has purged the messages that it stored before this time. */
   readonly purgedBeforeMs?: number;
+  /** Only in rmq: the readers on other sets whose offsets were deleted on this one. */
+  readonly releasedReaders?: readonly string[];
   /** Only in rmq: the latest times at which a topic of ordered messages has gained write queues. */
   readonly growths?: readonly Growth[];
 }
@@ -135,15 +137,19 @@ export function topicConfigFromJson(value: Json | undefined, topicName = ""): To
   return { ...config, ...brokerMembersOf(object), ...growths.length > 0 && { growths } };
 }
 
-type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs" | "wantedReadQueueNums";
+type BrokerMember = "catalogId" | "closedPerm" | "purgedBeforeMs" | "releasedReaders" | "wantedReadQueueNums";
 
 /** The members that the broker sets, and that no update of the topic may name. */
 export function brokerMembersOf(
-  { catalogId, closedPerm, purgedBeforeMs, wantedReadQueueNums }: Partial<Record<BrokerMember, unknown>> = {},
+  { catalogId, closedPerm, purgedBeforeMs, releasedReaders, wantedReadQueueNums }: Partial<
+    Record<BrokerMember, unknown>
+  > = {},
 ): Pick<TopicConfig, BrokerMember> {
   return {
     ...typeof catalogId === "string" && { catalogId, ...typeof closedPerm === "number" && { closedPerm } },
     ...typeof purgedBeforeMs === "number" && { purgedBeforeMs },
+    ...Array.isArray(releasedReaders) &&
+      { releasedReaders: releasedReaders.filter((one) => typeof one === "string") },
     ...typeof wantedReadQueueNums === "number" && { wantedReadQueueNums },
   };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Classic masters and a name server with a catalog and access control, on real sockets. broker-a is the home. */
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -236,6 +236,12 @@ export class CatalogCluster {
     );
     assert.ok([0, 19].includes(answer.code), answer.remark ?? "");
     return answer.body === null ? [] : recordsIn({ code: 0, body: answer.body }).map(bodyOf);
+  }
+
+  savedRowsOf({ store }: Member): string {
+    return readdirSync(store, { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile() && /^catalog\./.test(entry.name) && !entry.name.endsWith(".tmp"))
+      .map(({ parentPath, name }) => readFileSync(join(parentPath, name), "utf8")).join();
   }
 
   async close(): Promise<void> {

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { RequestCode } from "../../../src/protocol/request_code.ts";
 import type { Member } from "../../harness/broker_set.ts";
 import { until } from "../../harness/until.ts";
@@ -15,12 +13,6 @@ async function startOf(cluster: CatalogCluster, member: Member, consumerGroup: s
   return Number(answer.fields!.startTime);
 }
 
-function savedRowsOf({ store }: Member): string {
-  return readdirSync(store, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && /^catalog\./.test(entry.name) && !entry.name.endsWith(".tmp"))
-    .map(({ parentPath, name }) => readFileSync(join(parentPath, name), "utf8")).join();
-}
-
 catalogTest(
   "the catalog tells when a group has started on a set that is down, until it is deleted",
   async (cluster) => {
@@ -30,7 +22,7 @@ catalogTest(
     await cluster.rmq.ok("topic", "create", "T", "-q", "1");
     const runningMs = await startOf(cluster, c, "running");
     const deletedMs = await startOf(cluster, c, "deleted");
-    await until(() => savedRowsOf(a).includes(String(deletedMs)));
+    await until(() => cluster.savedRowsOf(a).includes(String(deletedMs)));
     await c.stop();
     assert.equal(await startOf(cluster, a, "running"), runningMs);
     const fields = { groupName: "deleted", onAllSets: "true" };

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Keeps the catalog told when the popping groups have started on this set. No pop waits for that. */
+/** Keeps the catalog told which groups read kept topics on this set, and when popping ones have started. No client waits for that. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
 import { Slices } from "../../base/loop/slices.ts";
@@ -8,27 +8,26 @@ import { groupOfName } from "../../protocol/broadcast.ts";
 import { isTransientTopic } from "../../protocol/keep.ts";
 import type { ConsumerOffsets } from "../offsets/consumer_offsets.ts";
 import type { Cursors } from "../pop/cursors/cursors.ts";
+import type { Keep } from "../retention/keep.ts";
 import type { Topics } from "../topics/topics.ts";
-import type { PopStart } from "./definitions.ts";
+import { type GroupSince, MAX_GROUPS_PER_TOPIC } from "./definitions.ts";
 import type { SharedDefinitions } from "./shared_definitions.ts";
 
 const logger = getLogger(["rmq", "catalog"]);
 
-/** Bounds a topic's row. The oldest groups are listed. */
-const MAX_GROUPS_PER_TOPIC = 1000;
-
-export interface PopStartsOptions {
+export interface TopicGroupsOptions {
   readonly clock: Clock;
   readonly intervalMs: number;
   readonly topics: Pick<Topics, "table">;
   readonly offsets: Pick<ConsumerOffsets, "groupsOf">;
   readonly cursors: Pick<Cursors, "startMsOf" | "isWritable">;
-  readonly shared: Pick<SharedDefinitions, "putPopStarts">;
+  readonly keep: Pick<Keep, "ownGroupsOf">;
+  readonly shared: Pick<SharedDefinitions, "putTopicGroups">;
 }
 
 /** @returns what stops it */
-export function sharePopStarts(options: PopStartsOptions): () => void {
-  const { clock, intervalMs, topics, cursors, shared } = options;
+export function shareTopicGroups(options: TopicGroupsOptions): () => void {
+  const { clock, intervalMs, topics, cursors, keep, shared } = options;
   let isStopped = false;
   let timer = clock.after(intervalMs, shareAll);
 
@@ -37,11 +36,18 @@ export function sharePopStarts(options: PopStartsOptions): () => void {
     try {
       for (const topic of [...topics.table.keys()]) {
         if (isStopped || !cursors.isWritable) break;
-        if (!isTransientTopic(topic)) await shared.putPopStarts(topic, startsIn(options, topic));
+        if (!isTransientTopic(topic)) {
+          await shared.putTopicGroups(
+            topic,
+            startsIn(options, topic),
+            keep.ownGroupsOf(topic),
+            clock.nowMs(),
+          );
+        }
         if (slices.isOver) await slices.pause();
       }
     } catch (error) {
-      logger.debug("the catalog gets the start times of groups later: {problem}", {
+      logger.debug("the catalog gets the groups of topics later: {problem}", {
         problem: messageOf(error),
       });
     }
@@ -54,9 +60,9 @@ export function sharePopStarts(options: PopStartsOptions): () => void {
   };
 }
 
-function startsIn({ offsets, cursors }: PopStartsOptions, topic: string): PopStart[] {
+function startsIn({ offsets, cursors }: TopicGroupsOptions, topic: string): GroupSince[] {
   const starts = [...new Set(offsets.groupsOf(topic).map(groupOfName))].sort().flatMap(
-    (group): PopStart[] => {
+    (group): GroupSince[] => {
       const startMs = cursors.startMsOf(topic, group);
       return startMs === undefined ? [] : [[group, startMs]];
     },
