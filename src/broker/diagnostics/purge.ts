@@ -47,8 +47,9 @@ export async function purgeTopic(
   const { count, bytes } = amountOf(store, topic, ranges);
   const losses = lossesIn(diagnostics, topic, ranges);
   const config = requirePurgeable(diagnostics, topic);
+  let isUnsaved = false;
   if (!dryRun && beforeMs > (config.purgedBeforeMs ?? 0)) {
-    topics.define([{ ...config, purgedBeforeMs: beforeMs }]);
+    isUnsaved = !topics.defineToFreeSpace({ ...config, purgedBeforeMs: beforeMs });
     logger.warn("{peer} has purged {count} messages of {topic}; unconsumed: {losses}", {
       peer,
       count,
@@ -58,7 +59,14 @@ export async function purgeTopic(
     for (const { queueId } of ranges) await store.retention.refresh(topic, queueId);
   }
   const shown = losses.filter(({ group }) => visibility.showsGroup(group));
-  return { beforeMs, count, bytes, losses: shown, hidesGroups: shown.length < losses.length };
+  return {
+    beforeMs,
+    count,
+    bytes,
+    losses: shown,
+    hidesGroups: shown.length < losses.length,
+    ...isUnsaved && { isUnsaved },
+  };
 }
 
 /** @throws ResponseError */

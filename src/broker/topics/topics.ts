@@ -22,7 +22,7 @@ import {
 import type { TopicQueueMapping } from "../../protocol/bodies/topic_queue_mapping.ts";
 import { ResponseCode } from "../../protocol/response_code.ts";
 import { ResponseError } from "../../protocol/response_error.ts";
-import type { Files } from "../../store/files/files.ts";
+import { type Files, isSpaceError } from "../../store/files/files.ts";
 import { RecentChanges } from "../state/recent_changes.ts";
 import { alterAttributes, requireFitAttributes } from "./attributes.ts";
 import { Mappings } from "./static/mappings.ts";
@@ -189,6 +189,21 @@ export class Topics {
       const current = this.#table.get(config.topicName);
       return current === undefined || !isSame(current, config);
     }));
+  }
+
+  /**
+   * Like `define`, for a change that frees disk space. On a full disk it takes effect, and is written once there is room.
+   * @returns whether it is durable @throws ResponseError if the write fails for another reason
+   */
+  defineToFreeSpace(config: TopicConfig): boolean {
+    try {
+      this.#put([config]);
+      return true;
+    } catch (error) {
+      if (!(error instanceof ResponseError && isSpaceError(error.cause))) throw error;
+      this.#put([config], true);
+      return false;
+    }
   }
 
   /**

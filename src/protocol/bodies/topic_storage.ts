@@ -39,6 +39,8 @@ export interface PurgeResult extends Amount {
   readonly losses: readonly { readonly group: string; readonly count: number }[];
   /** Whether groups that the user may not see lose messages too. */
   readonly hidesGroups: boolean;
+  /** The purge is in effect, but the disk has no room to save it yet. */
+  readonly isUnsaved?: boolean;
 }
 
 export const deleteOffsetsRequest = header({ consumerGroup: text, topic: text });

@@ -24,7 +24,7 @@ export const purgeCommand = adminCommand({
     ["topic purge orders", "Empty the topic"],
   ],
   json: `{"topic", "dryRun", "messages", "bytes", "losses": [{"group", "count"}], "hidesGroups",
-  "brokers": [names], "failures"}`,
+  "brokers": [names], "unsaved": [names], "failures"}`,
   async run({ cluster, given, operands: [topic], out, surroundings }) {
     const dryRun = given["dry-run"] === true;
     let purge = await previewPurge(cluster, topic, momentOf("--before", given.before, Date.now()), given);
@@ -33,6 +33,7 @@ export const purgeCommand = adminCommand({
       purge = await applyPurge(cluster, topic, purge);
     }
     const { count: messages, ...totals } = purgeTotals(purge);
+    const unsaved = brokerNames(purge.filter(([, { isUnsaved }]) => isUnsaved));
     if (out.isJson) {
       return await out.json({
         topic,
@@ -40,6 +41,7 @@ export const purgeCommand = adminCommand({
         messages,
         ...totals,
         brokers: brokerNames(purge),
+        unsaved,
         failures: cluster.failures,
       });
     }
@@ -47,6 +49,13 @@ export const purgeCommand = adminCommand({
       return await out.line(`${topic} has nothing to purge on ${listed(brokerNames(purge))}.`);
     }
     await out.line(`${dryRun ? "Would purge" : "Purged"} ${described(topic, purge)}.`);
+    if (unsaved.length > 0) {
+      await out.line(
+        `Not saved yet on ${
+          listed(unsaved)
+        }, for lack of space. Purge again if a broker restarts before it has room.`,
+      );
+    }
   },
 });
 
