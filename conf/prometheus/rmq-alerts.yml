@@ -52,7 +52,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A disk of {{ $labels.node_id }} is {{ $value | humanizePercentage }} full"
-          description: "Messages may be deleted before they expire, and sends soon fail. Free disk space, or lower fileReservedTime."
+          description: "Messages may be deleted before they expire, and sends soon fail. Free disk space, consume or purge kept backlogs, or lower fileReservedTime for other messages."
       - alert: RmqLogFileHeld
         expr: rmq_log_file_held > 0
         for: 5m

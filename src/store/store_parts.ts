@@ -161,7 +161,12 @@ export class StoreParts {
       onWriteFailed,
     });
     this.copy = new LogCopy({ ...shared, replica, turn: this.turn, failures, appender: this.appender });
-    this.disk = new DiskSpace(options.files, options, () => this.#derivedBytes());
+    this.disk = new DiskSpace(
+      options.files,
+      options,
+      () => this.#derivedBytes(),
+      () => this.retention.keep.keepsAny(),
+    );
     this.derived = new DerivedFlusher({
       ...shared,
       thoroughIntervalMs: options.consumeQueueFlushThoroughIntervalMs,

@@ -2,7 +2,7 @@
 /** What the cluster checks can find. Codes and the names of values are stable. */
 import { CONSUMER_KINDS } from "./consumer_findings.ts";
 import { catalog, type Finding } from "./findings.ts";
-import { KEEP_KINDS } from "./keep_findings.ts";
+import { FREE_DISK_SPACE, KEEP_KINDS } from "./keep_findings.ts";
 import { MEMBER_KINDS } from "./member_findings.ts";
 import { MIRROR_KINDS } from "./mirror_findings.ts";
 import { SEND_KINDS } from "./send_findings.ts";
@@ -23,10 +23,7 @@ const RESUME = [
 const DISK = {
   subject: BROKER,
   finding: ["disk is {percent}% full", "磁盘已用 {percent}%"],
-  advice: [
-    "Free disk space, or lower fileReservedTime and run `rmq broker clean log`.",
-    "请释放磁盘空间，或调低 fileReservedTime 后运行 `rmq broker clean log`。",
-  ],
+  advice: FREE_DISK_SPACE,
 } as const;
 
 const KINDS = {

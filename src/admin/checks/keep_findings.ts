@@ -15,6 +15,12 @@ const DISK = {
   ],
 } as const;
 
+/** The advice for any full disk. One broker may have topics of both kinds. */
+export const FREE_DISK_SPACE = [
+  "Free disk space. Messages that are kept until consumed need their consumers, or `rmq topic purge TOPIC`. For others, lower fileReservedTime and run `rmq broker clean log`.",
+  "请释放磁盘空间。保留至消费完毕的消息须被消费，或用 `rmq topic purge TOPIC` 清除；对其他消息，可调低 fileReservedTime 后运行 `rmq broker clean log`。",
+] as const;
+
 export const KEEP_GROUP_KINDS = {
   groupHolds: {
     state: "warning",

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the checks can find about the members of a broker set, and about what keeps one from serving. */
+import { FREE_DISK_SPACE } from "./keep_findings.ts";
 
 const subject = ["broker {broker}", "Broker {broker}"] as const;
 const FAILED = ["{error}", "请求失败：{error}"] as const;
@@ -90,10 +91,7 @@ export const MEMBER_KINDS = {
     state: "problem",
     subject,
     finding: ["stores no messages: {error}", "磁盘已满，无法存储消息：{error}"],
-    advice: [
-      "Free disk space, or lower fileReservedTime and run `rmq broker clean log`.",
-      "请释放磁盘空间，或调低 fileReservedTime 后运行 `rmq broker clean log`。",
-    ],
+    advice: FREE_DISK_SPACE,
   },
   brokerDiskFailed: {
     state: "problem",

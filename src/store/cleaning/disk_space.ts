@@ -36,9 +36,14 @@ export class DiskSpace {
   #files: Files;
   #limits: DiskLimits;
   #derivedBytes: () => number;
+  #keepsAny: () => boolean;
 
-  /** @param derivedBytes estimates the queue and index entries that go with the log's files */
-  constructor(files: Files, limits: DiskLimits, derivedBytes = () => 0) {
+  /**
+   * @param derivedBytes estimates the queue and index entries that go with the log's files
+   * @param keepsAny whether any topic is kept until consumed
+   */
+  constructor(files: Files, limits: DiskLimits, derivedBytes = () => 0, keepsAny = () => false) {
+    this.#keepsAny = keepsAny;
     this.#derivedBytes = derivedBytes;
     this.#files = files;
     this.#limits = limits;
@@ -68,6 +73,7 @@ export class DiskSpace {
     const usableBytes = percent > 98 ? this.#usableBytes(directory) : Infinity;
     if (usableBytes < CARRY_RESERVE_BYTES) refusedKinds.push("carry");
     if (percent > 99 && usableBytes < LAST_RESERVE_BYTES) refusedKinds.push("state");
+    const remedy = this.#keepsAny() ? "consume or purge backlogs" : "lower fileReservedTime";
     return {
       refusedKinds,
       cleanNow: percent > diskMaxUsedPercent,
@@ -76,7 +82,7 @@ export class DiskSpace {
       isFull: percent > diskWarningPercent,
       message:
         `the disk of ${directory} is ${percent} % full; above ${diskWarningPercent} % (diskSpaceWarningLevelRatio) ` +
-        "nothing is stored. Free disk space or lower fileReservedTime; sends resume automatically",
+        `nothing is stored. Free disk space or ${remedy}; sends resume automatically`,
     };
   }
 

@@ -41,3 +41,16 @@ test(
     await until(() => readFileSync(table, "utf8").includes("purgedBeforeMs"));
   }),
 );
+
+test(
+  "the refusal of sends and doctor advise what helps against a kept backlog",
+  KeepStage.with(KEEPING, async (stage) => {
+    const disk = await fillDisk(stage);
+    const { remark } = await stage.set.send(stage.member, "T");
+    const { out } = await stage.rmq.run(["doctor", "--json"]);
+    disk.usedPercent = 10;
+    assert.match(remark!, /consume or purge/);
+    assert.doesNotMatch(remark!, /fileReservedTime/);
+    assert.match(out, /Free disk space\. Messages that are kept until consumed .*`rmq topic purge/);
+  }),
+);
