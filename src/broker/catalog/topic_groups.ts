@@ -2,6 +2,7 @@
 /** Keeps the catalog told which groups read kept topics on this set, and when popping ones have started. No client waits for that. */
 import { getLogger } from "@logtape/logtape";
 import type { Clock } from "../../base/loop/clock.ts";
+import { alignedDelayMs } from "../../base/loop/periodic_tasks.ts";
 import { Slices } from "../../base/loop/slices.ts";
 import { messageOf } from "../../base/message_of.ts";
 import { groupOfName } from "../../protocol/broadcast.ts";
@@ -29,7 +30,7 @@ export interface TopicGroupsOptions {
 export function shareTopicGroups(options: TopicGroupsOptions): () => void {
   const { clock, intervalMs, topics, cursors, keep, shared } = options;
   let isStopped = false;
-  let timer = clock.after(intervalMs, shareAll);
+  let timer = clock.after(alignedDelayMs(clock, intervalMs), shareAll);
 
   async function shareAll(): Promise<void> {
     const slices = new Slices(clock);
@@ -51,7 +52,7 @@ export function shareTopicGroups(options: TopicGroupsOptions): () => void {
         problem: messageOf(error),
       });
     }
-    if (!isStopped) timer = clock.after(intervalMs, shareAll);
+    if (!isStopped) timer = clock.after(alignedDelayMs(clock, intervalMs), shareAll);
   }
 
   return () => {
