@@ -7,6 +7,7 @@ import type { ServerOptions } from "../../broker/servers.ts";
 import type { BrokerSettings } from "../../config/broker_settings.ts";
 import { DEFAULT_MQTT_PORT } from "../../config/keys/mqtt.ts";
 import { PeerRequestHandler } from "../../mqtt/cluster/peer_request_handler.ts";
+import { UncopiedLog } from "../../mqtt/cluster/uncopied_log.ts";
 import { stateHolder } from "../../mqtt/sessions/holder.ts";
 
 const logger = getLogger(["rmq", "mqtt"]);
@@ -35,7 +36,9 @@ export function mqttServers(
   }
 
   return [async (operations) => {
-    const peerRequests = new PeerRequestHandler(operations);
+    const uncopied = new UncopiedLog(operations);
+    operations.store.holders.add(uncopied);
+    const peerRequests = new PeerRequestHandler(operations, uncopied);
     const snapshotLive = () => peerRequests.host?.state().then((state) => state.carryForward());
     operations.store.holders.add(stateHolder(operations, snapshotLive));
     // A closed port sends clients and load balancers on to the master.

@@ -20,6 +20,7 @@ import {
   UNKNOWN_QUESTION,
 } from "./questions.ts";
 import { RetainedPages } from "./retained_transfer.ts";
+import type { UncopiedLog } from "./uncopied_log.ts";
 
 /** The MQTT server of this master. */
 export interface MqttHost {
@@ -31,6 +32,7 @@ export interface MqttHost {
 export class PeerAnswers {
   readonly #broker: Broker;
   readonly #host: MqttHost | undefined;
+  readonly #uncopied: UncopiedLog | undefined;
   readonly #source: LogSource;
   readonly #longAnswers: LongAnswers;
   readonly #retainedPages = new RetainedPages();
@@ -39,8 +41,9 @@ export class PeerAnswers {
   /** Undefined until the MQTT server is loaded. */
   #peers: State["peers"] | undefined;
 
-  constructor(broker: Broker, run: BrokerRun, host: MqttHost | undefined) {
+  constructor(broker: Broker, run: BrokerRun, host: MqttHost | undefined, uncopied?: UncopiedLog) {
     this.#broker = broker;
+    this.#uncopied = uncopied;
     this.#host = host;
     this.#longAnswers = new LongAnswers(broker.clock);
     const announceRetained = async () => await (await host?.state())?.retained.announceAll();
@@ -72,6 +75,7 @@ export class PeerAnswers {
     const { records, ...read } = await this.#source.read(question);
     // A dry run may have begun while the read waited.
     this.#requireSameEnforcement(question);
+    this.#uncopied?.onRead(question, read.fromOffset);
     const masters = this.#peers?.all.filter(({ hasPort }) => hasPort).map(({ name }) => name);
     const answer = JSON.stringify({ ...read, hasPort: this.#host !== undefined, masters });
     return this.#respond(question, Buffer.concat(records), { answer });

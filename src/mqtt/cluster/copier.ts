@@ -51,6 +51,11 @@ export class Copier {
     this.#savedOffset = row?.offset ?? 0;
   }
 
+  /** See `ReadQuestion.unsafeOffset`. */
+  get unsafeOffset(): number | undefined {
+    return this.#unsafe.find(([endOffset]) => endOffset > this.#context.store.dispatchedOffset)?.[1];
+  }
+
   /**
    * @param skippedOffsets the records that are not copied
    * @throws Error if the store takes no copy now; the position is then before that message

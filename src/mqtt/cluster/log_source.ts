@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /**
  * Gives other masters the messages that were stored here, and the retained messages that were set here. Each keeps
- * its own position, so nothing is saved for it. Only the visible log is read, which no controlled failover removes.
+ * its own position; see also `UncopiedLog`. Only the visible log is read, which no controlled failover removes.
  */
 import type { Buffer } from "node:buffer";
 import { getLogger } from "@logtape/logtape";

@@ -186,7 +186,7 @@ export class Peer {
 
   async #read(interrupted: Promise<undefined>): Promise<void> {
     const { copier, name, address } = this;
-    const { store, clock, ownFilters, willChecks, filters: { tree } } = this.#context;
+    const { store, clock, counts, ownFilters, willChecks, filters: { tree } } = this.#context;
     const { row } = copier;
     const known = this.#outdatedCount < MAX_OUTDATED_READS ? this.#knownFilters : undefined;
     const filters = known && ownFilters.updateFor(known);
@@ -201,6 +201,8 @@ export class Peer {
       waits,
       fetchesRetained: true,
       subscribed: copier.subscribed,
+      hasKeptSessions: counts.keptSessions > 0,
+      unsafeOffset: copier.unsafeOffset,
       filters,
     };
     this.#filtersVersion = filters && ownFilters.version;

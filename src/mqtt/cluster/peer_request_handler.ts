@@ -5,16 +5,19 @@ import { ResponseCode } from "../../protocol/response_code.ts";
 import type { Response } from "../../remoting/command.ts";
 import type { Request } from "../../remoting/request.ts";
 import type { MqttHost, PeerAnswers } from "./answers.ts";
+import type { UncopiedLog } from "./uncopied_log.ts";
 
 export class PeerRequestHandler {
   /** Set if this master has an MQTT port. */
   host: MqttHost | undefined;
   readonly #broker: Operations;
   readonly #run: { readonly startMs: number; readonly startOffset: number };
+  readonly #uncopied: UncopiedLog | undefined;
   #answers: Promise<PeerAnswers> | undefined;
 
-  constructor(broker: Operations) {
+  constructor(broker: Operations, uncopied?: UncopiedLog) {
     this.#broker = broker;
+    this.#uncopied = uncopied;
     this.#run = { startMs: broker.clock.nowMs(), startOffset: broker.store.maxPhysicalOffset };
   }
 
@@ -34,7 +37,7 @@ export class PeerRequestHandler {
       return { code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark: "it has mqttClusterEnable=false" };
     }
     this.#answers ??= import("./answers.ts").then(({ PeerAnswers }) =>
-      new PeerAnswers(this.#broker, this.#run, this.host)
+      new PeerAnswers(this.#broker, this.#run, this.host, this.#uncopied)
     );
     return await (await this.#answers).answer(request);
   }

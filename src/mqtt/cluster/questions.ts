@@ -57,6 +57,10 @@ export interface ReadQuestion extends QuestionHeader {
   readonly filters?: FilterUpdate | undefined;
   /** Since 0.4.0, for a master without a port: the topics in its last answer that subscribers name. */
   readonly subscribed?: readonly string[] | undefined;
+  /** Since 0.4.0. See `UncopiedLog`. */
+  readonly hasKeptSessions?: boolean;
+  /** Since 0.4.0. The first message before `position` whose copy the asking master may still lose. */
+  readonly unsafeOffset?: number | undefined;
 }
 
 /** The start of a `FilterList`. */

@@ -28,6 +28,8 @@ export const MQTT_STATE_TOPIC = "rmq_sys_mqtt~state";
 export const MQTT_BACKLOG_TOPIC = "rmq_sys_mqtt~backlog";
 /** MQTT messages that were published on other masters. */
 export const MQTT_COPIES_TOPIC = "rmq_sys_mqtt~copies";
+/** The log files that other masters have yet to read for their kept MQTT sessions. */
+export const MQTT_READERS_TOPIC = "rmq_sys_mqtt~readers";
 
 /** Whether MQTT sessions read their backlogs through this topic. */
 export function isMqttBacklogTopic(topic: string): boolean {
@@ -58,4 +60,5 @@ export const RECORD_MARKS: ReadonlyMap<string, number> = new Map([
   [MOVED_TOPIC, 0x726d7176],
   [MIRROR_STATE_TOPIC, 0x726d716d],
   [MIRROR_WAITING_TOPIC, 0x726d7177],
+  [MQTT_READERS_TOPIC, 0x726d7172],
 ]);
