@@ -131,6 +131,9 @@ interopTest(
     };
     const apache = await start("apache-5.5.0", master);
     await createUsers();
+    // A master with an empty log would wait for the slave, which is down at the takeover.
+    await change(`updateTopic -b ${master.address} -t Earlier -r 1 -w 1`);
+    await driver("5.5.0").adminUntil(/SEND_OK/, "sendMessage", "-t", "Earlier", "-p", "x", "-n", namesrv);
     const expected = await tables(master);
     assert.match(expected.join("\n"), /Topic:App\*.*127.0.0.0\/8/);
 
