@@ -59,7 +59,7 @@ export interface LogHoldersOptions {
 
 export class LogHolders {
   hold: LogHold | undefined;
-  /** The log before this offset is deleted, or about to be. Whoever begins to need a record of it must carry it at once. */
+  /** The log before this offset is deleted, or about to be. A holder that begins to need a record of it must carry it at once. */
   leavingOffset = 0;
   /** On a slave: asks for the extent of the master's log. Undefined while there is no master. */
   askMaster: () => Promise<{ minOffset: number; maxOffset: number }> | undefined = () => undefined;
